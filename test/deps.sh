@@ -34,12 +34,13 @@ short=(
 	libxml2-utils resource-agents strace  # xmllint, ocf-tester and a count of forks, for the resource agents
 	spin                                  # checks the model of the leases
 	restic                                # a place for backups
+	rsync                                 # keepone adopt copies with it
+	netbase cpio xz-utils                 # the names of protocols for nft, and the tools for an initrd
 	nut-server                            # a UPS
 	xfsprogs                              # the other file system
 )
 lab=(
 	"${short[@]}"
-	rsync                                                 # keepone adopt copies with it
 	ceph-mgr                                              # tells a roll that Ceph has caught up
 	openvswitch-switch                                    # the other kind of bridge
 	apparmor                                              # its parser, for the tests of pkg/internal/apparmor

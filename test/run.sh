@@ -82,7 +82,8 @@ lint_bound() {
 }
 fast() { # the tests of make check without its race detector, so that they use what the build has compiled
 	local status=0
-	CGO_ENABLED=0 "$suite" go-test -vet=off -p $(($(nproc) + 1)) ./... || status=1
+	# The simulator comes first, because its tests take longest and use one processor. Many others only wait.
+	CGO_ENABLED=0 "$suite" go-test -vet=off -p $(($(nproc) + 2)) ./test/sim ./... || status=1
 	(cd test/lab/frontend && CGO_ENABLED=0 "$suite" go-test -vet=off .) || status=1
 	return $status
 }

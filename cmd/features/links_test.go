@@ -45,6 +45,7 @@ var inventedPages = []string{
 	"cmd/keepone/quotes_test.go",
 	"packaging/docs_test.go",
 	"packaging/man/main.go",
+	"test/fresh/release_test.go",
 	"test/internal/progress/progress_test.go",
 }
 

@@ -83,7 +83,7 @@ func promtool(t *testing.T, args ...string) (out string, ok bool) {
 	t.Helper()
 	path, err := exec.LookPath("promtool")
 	if err != nil {
-		t.Skip("promtool is missing. `make test` installs it, with Debian's package prometheus")
+		t.Skip("promtool is missing: Debian's package prometheus contains it")
 	}
 	text, err := exec.CommandContext(t.Context(), path, args...).CombinedOutput()
 	return string(text), err == nil

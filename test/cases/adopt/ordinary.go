@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/keepone-ha/keepone/test/harness"
@@ -83,7 +82,7 @@ chmod 755 /usr/local/bin/onedb`
 // upgradeByManual upgrades packages with the script of docs/volumes.md. It asks nothing, and keeps a
 // configuration file that was changed.
 func upgradeByManual(ctx context.Context, s *adoptSite) error {
-	manual, err := os.ReadFile("../../docs/volumes.md")
+	manual, err := harness.ReadFromCheckout("docs/volumes.md")
 	if err != nil {
 		return fmt.Errorf("read manual: %w", err)
 	}

@@ -2,6 +2,8 @@
 package fencing
 
 import (
+	"time"
+
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -15,6 +17,6 @@ func Cases() []lab.Case {
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/redirect", withRedirect),
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/delay", withDelay),
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/kg", withKey),
-		harness.Setup{Edit: harness.BMCAlone}.Case("fence/switch-reboot", switchReboots),
+		harness.Setup{Edit: harness.BMCAlone, Takes: time.Minute}.Case("fence/switch-reboot", switchReboots),
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestTutorialPageSurvivesParsing(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", tutorialPage)) // the cases run in the folder above
+	page, err := os.ReadFile(filepath.Join("../../..", tutorialPage))
 	if err != nil {
 		t.Fatal(err)
 	}

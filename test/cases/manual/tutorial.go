@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	tutorialPage = "../../docs/tutorial.md"
+	tutorialPage = "docs/tutorial.md"
 	// rewriteVariable is set to "write" by test/manual.sh. An output that differs from the page is then
 	// no failure.
 	rewriteVariable = "KEEPONE_MANUAL"
@@ -32,7 +32,7 @@ type tutorial struct {
 // followTutorial runs the commands of docs/tutorial.md and compares their output with the page. It
 // saves the page with the new output, and the screenshots, as results of the case.
 func followTutorial(ctx context.Context, l *lab.Lab) error {
-	page, err := os.ReadFile(tutorialPage)
+	page, err := harness.ReadFromCheckout(tutorialPage)
 	if err != nil {
 		return err
 	}

@@ -16,9 +16,13 @@ type Selection struct {
 	CI    []string // run with -short -ci, in addition
 }
 
-// short returns the cases of -short.
+// short returns the cases of -short. The long ones begin first, so that none of them runs alone at the end.
 func (s Selection) short(all []lab.Case) []lab.Case {
-	return ordered(slices.DeleteFunc(slices.Clone(all), func(c lab.Case) bool { return !slices.Contains(s.Short, c.Name) }))
+	list := ordered(slices.DeleteFunc(slices.Clone(all), func(c lab.Case) bool { return !slices.Contains(s.Short, c.Name) }))
+	slices.SortStableFunc(list, func(a, b lab.Case) int {
+		return cmp.Or(cmp.Compare(wayOf(a), wayOf(b)), cmp.Compare(b.Takes, a.Takes))
+	})
+	return list
 }
 
 // others returns the cases that -short leaves out. only is "namespaces", "vm", or empty for both.
