@@ -40,6 +40,7 @@ var sourceExtensions = []string{".go", ".html", ".yml", ".json", ".toml", ".txt"
 
 // inventedPages lists the files that name pages which are not meant to exist.
 var inventedPages = []string{
+	".github/workflows/release.yml",
 	"cmd/features/links_test.go",
 	"cmd/features/schema_test.go",
 	"cmd/keepone/quotes_test.go",
