@@ -102,6 +102,7 @@ func TestCodeThatDoesNotCompileFails(t *testing.T) {
 }
 
 func TestSkipsWithoutTheBaseline(t *testing.T) {
+	const baseline = "0123abcd" // no repository of this test contains it
 	shallow := newRepository(t)
 	shallow.commit = baseline
 	for want, c := range map[string]comparison{
