@@ -25,6 +25,7 @@ type Setup struct {
 	Edit   Edit           // changes the document; nil: no change
 	System *System        // nil: the front-end starts at once
 	Takes  time.Duration  // if it is far above half a minute
+	Alone  bool           // see lab.Case
 }
 
 // Case returns a case that gets a formed cluster. After the case no storage client may have
@@ -37,7 +38,7 @@ func (k Setup) Case(name string, run func(ctx context.Context, c *Cluster) error
 		limit, takes = systemLimit, systemTakes
 	}
 	return lab.Case{
-		Prepare: before, Name: name, Nodes: k.Nodes, CephSpread: k.Spread, CephTiming: k.Timing, LogWriters: !k.Spread, Limit: limit, Takes: takes, Needs: Needs,
+		Prepare: before, Name: name, Nodes: k.Nodes, CephSpread: k.Spread, CephTiming: k.Timing, LogWriters: !k.Spread, Limit: limit, Takes: takes, Alone: k.Alone, Needs: Needs,
 		Run: func(ctx context.Context, t *lab.T) error {
 			begin := Form
 			if k.Bare {

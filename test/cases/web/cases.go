@@ -19,7 +19,9 @@ func Cases() []lab.Case {
 		harness.Setup{Takes: 2 * time.Minute}.Case("web/battery", withCloud(batteryOnThePage)),
 		harness.Setup{Takes: time.Minute}.Case("web/halted-roll", withCloud(haltedRollOnThePage)),
 		harness.Setup{Edit: harness.BMCAlone}.Case("web/drill", webDrill),
-		harness.Setup{Nodes: lab.MaxNodes, Edit: browser.OnSharedCores, Takes: 3 * time.Minute}.Case("web/large-cloud", largeCloudOnThePage),
+		// It measures the updates of a page on which nothing happens. Beside other cases the checks of BMCs time out, and the
+		// page reports each of them.
+		harness.Setup{Nodes: lab.MaxNodes, Edit: browser.OnSharedCores, Alone: true, Takes: 3 * time.Minute}.Case("web/large-cloud", largeCloudOnThePage),
 		harness.Setup{}.Case("web/load", webLoad),
 		harness.Setup{}.Case("web/two-people", atNight(twoPeople)),
 		harness.Setup{}.Case("web/ordered-failover", atNight(orderedFailover)),
