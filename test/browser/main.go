@@ -164,11 +164,12 @@ func (c command) run(ctx context.Context) (value json.RawMessage, err error) {
 	return nil, fmt.Errorf("unknown command %q", c.Do)
 }
 
-// await waits until an expression is true, also if the browser opens another page meanwhile.
+// await waits until an expression is true, also if the browser opens another page meanwhile. A page that is
+// still loading does not count, because the next command would find it without its styles and its script.
 func (c command) await(ctx context.Context) error {
 	for {
 		var is bool
-		err := chromedp.Run(ctx, chromedp.Evaluate("!!("+c.In+")", &is))
+		err := chromedp.Run(ctx, chromedp.Evaluate(`document.readyState == "complete" && !!(`+c.In+")", &is))
 		if err == nil && is {
 			return nil
 		}
