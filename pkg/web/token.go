@@ -10,6 +10,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -94,8 +95,9 @@ const maxWebTokens = 256
 // maxWebTokenLife is the maximum lifetime of a token for the web page.
 const maxWebTokenLife = 10 * 365 * 24 * time.Hour
 
-// webTokenName matches the names of tokens. The history shows them.
-var webTokenName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@+-]{0,39}$`)
+// webTokenName matches the names of tokens. The history shows them. It is compiled on first use, because it takes 1.5 MB,
+// which each command would allocate at its start.
+var webTokenName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\pL\pN][\pL\pN._@+-]{0,39}$`) })
 
 // addWebToken creates a token for the web page. Only its hash is committed.
 func (s *Server) addWebToken(ctx context.Context, c requests.Caller, ask AddToken, _ func(any) error) (TokenMade, error) {
@@ -103,7 +105,7 @@ func (s *Server) addWebToken(ctx context.Context, c requests.Caller, ask AddToke
 		return TokenMade{}, err
 	}
 	switch {
-	case !webTokenName.MatchString(ask.Name):
+	case !webTokenName().MatchString(ask.Name):
 		return TokenMade{}, api.Refuse("%q is not a valid token name: use up to 40 letters, digits and . _ @ + -", core.Truncate(ask.Name, 40))
 	case !slices.Contains(roles, ask.Role):
 		return TokenMade{}, api.Refuse("%q is not a role: it must be view or operate", core.Truncate(string(ask.Role), 40))
