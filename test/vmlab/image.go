@@ -133,7 +133,7 @@ func (b *builder) image(ctx context.Context) (image, error) {
 	}
 	base := filepath.Join(b.cache, "base-"+digest(inputs...))
 	furnishing := []string{base, string(packed)}
-	for _, name := range []string{"init", "masked.txt", "ready.service", "unused-profiles.txt"} {
+	for _, name := range []string{"init", "masked.txt", "ready.service", "coldplug.conf", "unused-generators.txt", "unused-profiles.txt"} {
 		furnishing = append(furnishing, guestFile(name))
 	}
 	layer := filepath.Join(b.cache, "image-"+digest(furnishing...))
@@ -289,6 +289,8 @@ func furnish(root, publicKey string) error {
 		"etc/systemd/system/lab-ready.service": guestFile("ready.service"),
 		"etc/sysctl.d/lab.conf":                "kernel.sysrq = 1\n",
 		"etc/lvm/lvmlocal.conf":                "",
+
+		"etc/systemd/system/systemd-udev-trigger.service.d/lab.conf": guestFile("coldplug.conf"),
 	}
 	for path, text := range files {
 		full := filepath.Join(root, path)
@@ -311,6 +313,10 @@ func furnish(root, publicKey string) error {
 	}
 	for _, unit := range strings.Fields(guestFile("masked.txt")) {
 		links[unit] = "/dev/null"
+	}
+	// systemd runs its generators at each boot and each reload.
+	for _, generator := range strings.Fields(guestFile("unused-generators.txt")) {
+		links["../system-generators/"+generator] = "/dev/null"
 	}
 	// An emulated machine would spend half of its first boot on compiling these AppArmor profiles. A container
 	// with a generated profile uses none of them.

@@ -82,6 +82,8 @@ func (m *machine) argv() []string {
 		// While a Go program is busy, its runtime wakes a monitor thread after as little as 20 µs. The emulator needs
 		// longer than that for a context switch. Without high-resolution timers, the thread sleeps until the next tick.
 		line += " highres=off"
+		// This hardening costs time for each page and system call, and programs can't observe it.
+		line += " init_on_alloc=0 hardened_usercopy=off randomize_kstack_offset=off"
 	}
 	if !n.HasBond() { // otherwise the guest has its own configuration of link 0
 		line += fmt.Sprintf(" lab.link0=%s/24", n.Address(0))

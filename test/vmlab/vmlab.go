@@ -111,8 +111,8 @@ func (p prepared) accelArgs() []string {
 	if p.Accel == kvm {
 		return []string{"-accel", "kvm", "-cpu", "host"}
 	}
-	// Five levels of page tables (la57) and copying by "rep movsb" (erms) are slow to emulate.
-	return []string{"-accel", fmt.Sprint("tcg,thread=multi,tb-size=", p.Memory.CodeCacheMB), "-cpu", "max,la57=off,erms=off"}
+	// The emulator runs vector instructions, AES and five levels of page tables more slowly than the plain code that they replace.
+	return []string{"-accel", fmt.Sprint("tcg,thread=multi,tb-size=", p.Memory.CodeCacheMB), "-cpu", "qemu64,svm=off,rdrand=on"}
 }
 
 // tryBound is much longer than the 0.2 s in which a kernel prints its first line with KVM. In some
