@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -140,9 +141,7 @@ func (s *Local) Listen(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("listen on %s: %w", path, err)
 	}
-	old := unix.Umask(0o177) // no other access between bind and chmod
-	l, err := net.Listen("unix", path)
-	unix.Umask(old)
+	l, err := listenPrivately(path) // no other access between bind and chmod
 	if err != nil {
 		return fmt.Errorf("listen on %s: %w", path, err)
 	}
@@ -159,6 +158,17 @@ func (s *Local) Listen(path string) error {
 	s.wait.Add(1)
 	go s.accept(l)
 	return nil
+}
+
+// listenPrivately creates a socket file with mode 0600. Linux takes the mode from the socket. The umask is no way to set it,
+// because that would also apply to the files and programs that other goroutines create meanwhile.
+func listenPrivately(path string) (net.Listener, error) {
+	config := net.ListenConfig{Control: func(_, _ string, socket syscall.RawConn) error {
+		var chmodErr error
+		err := socket.Control(func(fd uintptr) { chmodErr = unix.Fchmod(int(fd), 0o600) })
+		return errors.Join(err, chmodErr)
+	}}
+	return config.Listen(context.Background(), "unix", path)
 }
 
 func (s *Local) accept(l net.Listener) {

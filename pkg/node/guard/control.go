@@ -34,10 +34,11 @@ func (c *controlSocket) open(runDir string) error {
 	if err != nil {
 		return fmt.Errorf("open control socket: %w", err)
 	}
-	_ = os.Remove(c.path) // left by a guard that was killed. systemd never runs two guards
-	old := unix.Umask(0o177)
-	err = unix.Bind(fd, &unix.SockaddrUnix{Name: c.path})
-	unix.Umask(old)
+	_ = os.Remove(c.path)        // left by a guard that was killed. systemd never runs two guards
+	err = unix.Fchmod(fd, 0o600) // bind creates the file with this mode
+	if err == nil {
+		err = unix.Bind(fd, &unix.SockaddrUnix{Name: c.path})
+	}
 	if err == nil {
 		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PASSCRED, 1)
 	}
