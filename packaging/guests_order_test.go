@@ -45,6 +45,9 @@ func TestGuardStopsAfterTheGuests(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze is not installed")
 	}
+	if _, err := os.Stat("/run/systemd"); err != nil && os.Geteuid() != 0 {
+		t.Skip("systemd-analyze needs /run/systemd, which only root can create")
+	}
 	if hasOrderingCycle(t, "") {
 		t.Fatal("the units have an ordering cycle")
 	}

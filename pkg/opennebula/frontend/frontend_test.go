@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -93,8 +94,11 @@ func (f *fake) exec(ctx context.Context, _ oned.User, argv []string, in io.Reade
 	if errors.As(err, &exit) {
 		err = nil
 	}
-	return cmd.ProcessState.ExitCode(), string(out), err
+	return cmd.ProcessState.ExitCode(), ownFile.ReplaceAllString(string(out), "$1 0 0"), err
 }
+
+// ownFile matches the description of a file that belongs to the test's user, who stands for the container's root.
+var ownFile = regexp.MustCompile(fmt.Sprintf(`(?m)^(\w+ [0-7]+) %d %d\b`, os.Geteuid(), os.Getegid()))
 
 func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var call struct {
