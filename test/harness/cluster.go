@@ -52,8 +52,6 @@ type Cluster struct {
 	kept []any // see once
 
 	Settings func(n *lab.Node) string // more of the node file, in tables; nil: nothing
-
-	BeforeVolume func() error // runs on virtual machines before the volume is created
 }
 
 // Once returns the cluster's value of a type, and calls create if it has none yet. The runs of a benchmark share what the

@@ -25,6 +25,8 @@ type Case struct {
 	Takes      time.Duration // roughly, on two cores; needed only if it is far above half a minute, or 90 s with Machines
 	// Alone keeps other cases from running meanwhile, because this one occupies all processors.
 	Alone bool
+	// Measures marks a case that produces figures, and checks nothing that other cases don't. It runs only by its name.
+	Measures bool
 	// Needs names the programs in BinDir without which the case is skipped.
 	Needs []string
 	// Prepare runs on the machine itself before the lab exists. It may write to the lab's work

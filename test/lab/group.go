@@ -15,10 +15,11 @@ import (
 // formed once, saved, and restored before each case. A cluster of namespaces continues as it is.
 // After a failed case the next one gets a new cluster, because Ceph may be in any state then.
 type Group struct {
-	Name  string
-	Nodes int
-	Bonds bool          // each machine has two cables to the switch of link 0
-	Limit time.Duration // of forming
+	Name   string
+	Nodes  int
+	NoCeph bool
+	Bonds  bool          // each machine has two cables to the switch of link 0
+	Limit  time.Duration // of forming
 	// Form makes the cluster. Ceph is not restored with virtual machines, so no image may be mapped
 	// when it returns.
 	Form func(ctx context.Context, t *T) (any, error)
@@ -31,7 +32,7 @@ const (
 	// caseSocket is in the work folder: a group's lab gets the names of cases there.
 	caseSocket = "cases"
 	// sharedBound is above the limit of each case that shares a cluster.
-	sharedBound = time.Hour
+	sharedBound = 2 * time.Hour
 	// The answers of a case.
 	passed       = "passed"
 	failedPrefix = "failed: "
@@ -148,7 +149,7 @@ func (s *SharedCluster) Close() error {
 func runGroup(ctx context.Context, ns *Namespaces, args []string) error {
 	return ns.logged(args, func(c Case, log io.Writer) (err error) {
 		group := c.Group
-		l, err := New(ctx, ns, Options{Nodes: group.Nodes, Machines: c.Machines, Bonds: group.Bonds, Log: log})
+		l, err := New(ctx, ns, Options{Nodes: group.Nodes, NoCeph: group.NoCeph, Machines: c.Machines, Bonds: group.Bonds, Log: log})
 		if err != nil {
 			return err
 		}

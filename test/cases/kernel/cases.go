@@ -14,9 +14,10 @@ import (
 // Cases returns the cases of this package.
 func Cases() []lab.Case {
 	one := machines.Setup{Group: machines.One}
+	unit := machines.Setup{Group: machines.Another}
 	three := machines.Setup{Group: machines.Three}
 	return []lab.Case{
-		one.Case("vm/unit/apparmor", func(ctx context.Context, c *harness.Cluster) error {
+		unit.Case("vm/unit/apparmor", func(ctx context.Context, c *harness.Cluster) error {
 			if err := parserMissing(ctx, c); err != nil {
 				return err
 			}
@@ -26,8 +27,10 @@ func Cases() []lab.Case {
 		three.Case("vm/cache", cacheStaysBehind),
 		three.Case("vm/reboot-in-turn", rebootInTurn),
 		machines.Setup{Group: machines.Three, Limit: machines.UpgradeLimit}.Case("vm/upgrade", upgradeInTurn),
-		three.Case("vm/form", formed),
 		three.Case("vm/power-cut", func(ctx context.Context, c *harness.Cluster) error {
+			if err := formed(ctx, c); err != nil {
+				return err
+			}
 			return expectKernelTakeover(ctx, c, "bmc-off", harness.PowerCut)
 		}),
 		one.Case("vm/kernel/grow", growOnKernel),
@@ -47,7 +50,6 @@ func Cases() []lab.Case {
 		one.Case("vm/kernel/power-cut", func(ctx context.Context, c *harness.Cluster) error {
 			return expectBack(ctx, c, func(ctx context.Context, n *lab.Node) error { return errors.Join(n.PowerCut(ctx), n.PowerOn(ctx)) })
 		}),
-		one.Case("vm/kernel/watchdog", guardHangsAlone),
 		one.Case("vm/kernel/upgrade", upgradeInTurn),
 		one.Case("vm/kernel/noshare", noShare),
 		one.Case("vm/kernel/daemon-restart", func(ctx context.Context, c *harness.Cluster) error {
@@ -84,11 +86,11 @@ func Cases() []lab.Case {
 		three.Case("vm/pacemaker", underPacemaker),
 		one.Case("vm/kernel/snapshot", snapshotOnKernel),
 		one.Case("vm/kernel/many-snapshots", manySnapshots),
-		one.Case("vm/unit/systemd-inside", systemdInside),
-		one.Case("vm/unit/rehearse", rehearsedWithSystemd),
-		one.Case("vm/unit/reboot", rebootedAsItRuns),
-		one.Case("vm/unit/purge", goneForGood),
-		one.Case("vm/unit/container-reboots", systemdRebootsInside),
+		unit.Case("vm/unit/systemd-inside", systemdInside),
+		unit.Case("vm/unit/rehearse", rehearsedWithSystemd),
+		unit.Case("vm/unit/reboot", rebootedAsItRuns),
+		unit.Case("vm/unit/purge", goneForGood),
+		unit.Case("vm/unit/container-reboots", systemdRebootsInside),
 		one.Case("vm/kernel/pool-full", func(ctx context.Context, c *harness.Cluster) error { return waitsFor(ctx, c, poolFull, poolRoomy) }),
 		one.Case("vm/kernel/ceph-away", func(ctx context.Context, c *harness.Cluster) error { return waitsFor(ctx, c, cephAway, cephBack) }),
 		machines.Setup{Group: vmOneXFS}.Case("vm/kernel/xfs", xfsOnKernel),

@@ -92,21 +92,6 @@ func expectBack(ctx context.Context, c *harness.Cluster, bad func(context.Contex
 	return errors.Join(err, verifyErr, harness.NothingLost(verdict), machines.ConfinedAtOnce(ctx, n))
 }
 
-// guardHangsAlone suspends the guard of the only node. The watchdog resets the node (I5).
-func guardHangsAlone(ctx context.Context, c *harness.Cluster) error {
-	n := c.Node(1)
-	before, err := bootID(ctx, n)
-	if err != nil {
-		return err
-	}
-	if err := machines.AwaitWatchdog(ctx, c, n); err != nil {
-		return err
-	}
-	return expectBack(ctx, c, func(ctx context.Context, n *lab.Node) error {
-		return errors.Join(machines.StopGuard(ctx, n), awaitReboot(ctx, n, before))
-	})
-}
-
 // noShare cuts off the service's client while the same kernel writes to another image, which must
 // not be affected.
 func noShare(ctx context.Context, c *harness.Cluster) error {

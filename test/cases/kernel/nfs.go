@@ -40,7 +40,7 @@ func (n *nas) inContainer(node *lab.Node, script string) func() error {
 // form starts the service without the share, and exports it with root_squash, which is the default.
 func (n *nas) form() error {
 	return harness.InTurn(
-		func() error { return machines.FormWith(n.Ctx, n.Plant.Cluster, true) },
+		func() error { return machines.FormWith(n.Ctx, n.Plant.Cluster) },
 		n.on(n.server, fmt.Sprintf(`set -e; mkdir -p -m 777 %[1]s; echo '%[1]s *(rw,sync,no_subtree_check)' >/etc/exports
 			printf '[nfsd]\ngrace-time=10\nlease-time=10\n' >>/etc/nfs.conf
 			SYSTEMCTL_SKIP_SYSV=1 systemctl unmask rpcbind.socket rpcbind.service nfs-server.service; systemctl start nfs-server.service`, nfsExport)),

@@ -17,21 +17,28 @@ import (
 // the old front-end.
 
 // largeBacking has room for the target's own system. An adoption does not copy /tmp.
-const largeBacking = `modprobe --all dm-mod loop; truncate -s 2600M /tmp/lun
-	dmsetup create back --table "0 5324800 linear $(losetup --find --show /tmp/lun) 0"`
+const largeBacking = `modprobe loop; truncate -s 2600M /tmp/lun
+	dmsetup reload back --table "0 5324800 linear $(losetup --find --show /tmp/lun) 0" && dmsetup resume back`
+
+// followLargeBacking gives a node's devices the size of largeBacking.
+const followLargeBacking = multipathDevice + `for path in /sys/block/sd?; do echo 1 >$path/device/rescan; done
+	multipathd resize map $(cat $map/dm/name); grep -x 5324800 $map/size`
 
 // shrinkSystem removes what the target does not need once it exports the LUN. Emulated machines copy 2 MB per second.
 const shrinkSystem = `cd /usr && rm -rf lib/python3* lib/ocf lib/udev/hwdb* lib/*/gconv lib/*/perl* lib/*/rados-classes share/perl share/misc bin/lxc-* sbin/keepone*
 	find bin sbin lib/*-linux-gnu -type f -size +2M ! -name 'libcrypto*' ! -name 'libsystemd*' ! -name 'libstdc++*' -delete`
 
 // adopts moves a front-end into the LUN, with an interruption and a killed job, and undoes that.
-func (s *san) adopts(volumeKeys string) error {
+func (s *san) adopts() error {
 	node := s.Node(1)
 	adopt := "adopt root@" + s.target.Address(0) + " --size 2000M --yes"
 	erase := "dd if=/dev/zero of=%s bs=1M count=1 oflag=direct"
 	return harness.InTurn(
-		func() error { return s.connectTo(largeBacking) },
-		func() error { return s.formWith(volumeKeys) },
+		s.on(s.target, largeBacking),
+		func() error {
+			return harness.Each(s.Nodes(), func(n *lab.Node) error { return s.on(n, followLargeBacking)() })
+		},
+		s.createVolume,
 		s.withHolder(func(holder, _ *lab.Node) error {
 			return harness.InTurn(
 				s.Prints(node, "service stop one --yes", true), s.on(s.target, shrinkSystem), s.startOldFrontEnd,

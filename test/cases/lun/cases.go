@@ -10,18 +10,18 @@ import (
 func Cases() []lab.Case {
 	return []lab.Case{
 		sanSetup{}.Case("vm/lun", func(s *san) error {
-			return harness.InTurn(s.connect, s.form, func() error {
+			return harness.InTurn(s.refusesVolume, s.createVolume, func() error {
 				return s.parts(s.looks, s.hangingHolder, s.pathLost, s.grow, s.writeCache, s.targetAway, s.targetCut(true), s.targetCut(false), s.powerCut, s.backUpAndRestore, s.withoutReservations)
 			}, s.refusals)
 		}),
-		sanSetup{}.Case("vm/adopt/lun", func(s *san) error { return s.adopts("") }),
-		sanSetup{}.Case("vm/adopt/lun-thin", func(s *san) error { return s.adopts("\nthin = true") }),
-		sanSetup{}.Case("vm/lun-beside-stock", func(s *san) error {
-			return harness.InTurn(s.connect, func() error { return s.formWith("") }, s.hangingHolder, s.powerCut, s.Prints(s.Node(1), "service stop one --yes", true), s.stockOnLUN)
+		sanSetup{}.Case("vm/adopt/lun", (*san).adopts),
+		sanSetup{thin: true}.Case("vm/adopt/lun-thin", (*san).adopts),
+		sanSetup{measures: true}.Case("vm/lun-beside-stock", func(s *san) error {
+			return harness.InTurn(s.createVolume, s.hangingHolder, s.powerCut, s.Prints(s.Node(1), "service stop one --yes", true), s.stockOnLUN)
 		}),
-		sanSetup{}.Case("vm/lun-thin", func(s *san) error {
+		sanSetup{thin: true}.Case("vm/lun-thin", func(s *san) error {
 			s.VolumeSize = "200M"
-			return harness.InTurn(s.connect, func() error { return s.formWith("\nthin = true") }, func() error {
+			return harness.InTurn(s.createVolume, func() error {
 				return s.parts(s.snapshots, s.rehearsals, s.upgradeUndone, s.schedules, s.thinBackups, s.poolFull, s.thinHolderHangs, s.stoppedThin)
 			})
 		}),

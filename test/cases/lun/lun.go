@@ -1,7 +1,6 @@
 package lun
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -12,17 +11,6 @@ import (
 	"github.com/keepone-ha/keepone/test/harness/machines"
 	"github.com/keepone-ha/keepone/test/lab"
 )
-
-// sanSetup describes three nodes without Ceph, and an iSCSI target on a fourth machine.
-type sanSetup struct{}
-
-// Case returns a case that gets the machines.
-func (sanSetup) Case(name string, run func(*san) error) lab.Case {
-	return lab.Case{Name: name, Nodes: 4, Machines: true, NoCeph: true, Limit: 90 * time.Minute, Takes: 45 * time.Minute, Run: func(ctx context.Context, t *lab.T) error {
-		s := &san{Plant: harness.Plant{Cluster: &harness.Cluster{Lab: t.Lab, Hosts: 1}, Ctx: ctx}, target: t.Node(4)}
-		return machines.WithJournals(ctx, s.Plant.Cluster, "lun", func(context.Context, *harness.Cluster) error { return run(s) })
-	}}
-}
 
 // san is a cluster whose volume is on a LUN of the kernel's target, with two paths from each node.
 type san struct {
@@ -69,37 +57,6 @@ func (s *san) applies(n *lab.Node, document string) func() error {
 	}
 }
 
-func (s *san) connect() error { return s.connectTo("echo 614400 >/root/sectors; " + backing) }
-
-// connectTo takes the script that creates the device /dev/mapper/back on the target.
-func (s *san) connectTo(makeBacking string) error {
-	setup := fmt.Sprintf("/backstores/block create one /dev/mapper/back\n/iscsi create %[1]s\ncd /iscsi/%[1]s/tpg1\nluns/ create /backstores/block/one\n", targetName)
-	for _, n := range s.Nodes() {
-		setup += "acls/ create iqn.2026-01.test.lab:" + n.Name + "\n"
-	}
-	if err := errors.Join(harness.Put(s.Ctx, s.target, "/root/setup", setup+"cd /\nsaveconfig\nexit\n"),
-		s.on(s.target, makeBacking+"; targetcli </root/setup; mkdir -p $(cat /sys/kernel/config/target/dbroot)/pr; sync -f /root")()); err != nil {
-		return err
-	}
-	login := `echo InitiatorName=iqn.2026-01.test.lab:$(hostname) >/etc/iscsi/initiatorname.iscsi
-		printf 'defaults {\nfind_multipaths no\n}\nblacklist {\ndevnode "^vd"\n}\n' >/etc/multipath.conf
-		units="iscsid.socket iscsid.service multipathd.socket multipathd.service"
-		export SYSTEMCTL_SKIP_SYSV=1; systemctl --no-reload unmask $units open-iscsi.service && systemctl enable $units open-iscsi.service && systemctl start $units || exit
-		for portal in ` + s.target.Address(0) + " " + s.target.Address(1) + `; do
-			node="iscsiadm -m node -T ` + targetName + ` -p $portal"
-			$node -o new && $node -o update -n node.startup -v automatic && $node --login || exit
-		done; sync -f /etc`
-	done := make(chan error, len(s.Nodes()))
-	for _, n := range s.Nodes() {
-		go func() { done <- errors.Join(s.on(n, login)(), s.awaitPaths(n)) }()
-	}
-	err := harness.Each(s.Nodes(), func(*lab.Node) error { return <-done })
-	if err == nil {
-		s.lun, err = harness.Sh(s.Ctx, s.Node(1), "ls /dev/disk/by-id/wwn-0x*")
-	}
-	return err
-}
-
 func (s *san) awaitPaths(n *lab.Node) error {
 	return harness.Await(s.Ctx, machines.StepLimit, "two paths on "+n.Name, func() error {
 		_, err := harness.Sh(s.Ctx, n, `sleep 1; [ "$(multipathd show paths format '%t %T' | grep -c 'active *ready')" = 2 ]`)
@@ -107,23 +64,13 @@ func (s *san) awaitPaths(n *lab.Node) error {
 	})
 }
 
-// form first finds a foreign volume group on the LUN.
-func (s *san) form() error {
+// refusesVolume finds a foreign volume group on the LUN, and then too little room.
+func (s *san) refusesVolume() error {
 	first := s.Node(1)
-	s.BeforeVolume = func() error {
-		return harness.InTurn(
-			s.on(first, "pvcreate -q "+s.lun), s.Prints(first, "volume create one --size 256M --from /root/front-end.tar", false, "contains other data (LVM2_member)"),
-			s.on(first, "wipefs --all "+s.lun), s.Prints(first, "volume create one --size 400M --from /root/front-end.tar", false, "has 300 MiB, and the volume needs 400 MiB"),
-		)
-	}
-	return s.formWith("")
-}
-
-// formWith forms the cluster with more keys of the volume.
-func (s *san) formWith(keys string) error {
-	return machines.FormWith(s.Ctx, s.Plant.Cluster, false, func(c *harness.Cluster) {
-		c.Document = regexp.MustCompile(`(?s)pool = .*?"krbd"`).ReplaceAllString(c.Document, fmt.Sprintf("lun = %q", s.lun)+keys)
-	})
+	return harness.InTurn(
+		s.on(first, "pvcreate -q "+s.lun), s.Prints(first, "volume create one --size 256M --from /root/front-end.tar", false, "contains other data (LVM2_member)"),
+		s.on(first, "wipefs --all "+s.lun), s.Prints(first, "volume create one --size 400M --from /root/front-end.tar", false, "has 300 MiB, and the volume needs 400 MiB"),
+	)
 }
 
 func (s *san) looks() error {

@@ -154,8 +154,8 @@ func networkOf(ctx context.Context, n *lab.Node, network ownNetwork) (string, er
 }
 
 // ownBMC reads the address of the node's BMC through the node's own device.
-func ownBMC(ctx context.Context, t *lab.T) error {
-	n := t.Node(1)
+func ownBMC(ctx context.Context, c *harness.Cluster) error {
+	n := c.Node(1)
 	out, err := harness.Sh(ctx, n, "modprobe -a ipmi_si ipmi_devintf && ipmitool lan print 1")
 	if err != nil {
 		return err

@@ -13,14 +13,14 @@ import (
 func Cases() []lab.Case {
 	cases := []lab.Case{
 		{Name: "vm/bridge", Nodes: 1, NoCeph: true, Machines: true, Takes: machines.AloneTakes, Limit: machines.CaseLimit, Run: bridgesCreated},
-		{Name: "vm/own-bmc", Nodes: 1, NoCeph: true, Machines: true, Takes: machines.AloneTakes, Limit: machines.CaseLimit, Run: ownBMC},
+		machines.Setup{Group: machines.Another}.Case("vm/own-bmc", ownBMC),
 		bareMachines{}.Case("vm/first-evening", func(ctx context.Context, c *harness.Cluster) error { return firstEvening(ctx, c) }),
 		machines.Setup{Group: vmBond}.Case("vm/bond-heartbeats", heartbeatsOnBond),
 		machines.Setup{Group: vmBond}.Case("vm/bond-lost", bondLost),
 		bareMachines{bonds: true}.Case("vm/first-evening-ovs", switchBridge.firstEvening),
 		bareMachines{bonds: true}.Case("vm/first-evening-vlan-bridge", usualVLANBridge.firstEvening),
 	}
-	for _, u := range []uplink{bondLACP, bondBackup, bondVLAN} {
+	for _, u := range []uplink{bondBackup, bondVLAN} { // the VLAN is on a bond with LACP
 		cases = append(cases, machines.Setup{Group: vmBond}.Case("vm/bond-"+u.name, func(ctx context.Context, c *harness.Cluster) error { return staysOn(ctx, c, u) }))
 	}
 	for _, b := range []trunkBridge{switchBridge, vlanAwareBridge} {

@@ -52,6 +52,8 @@ raft_election = "2500ms"
 var (
 	Three = &lab.Group{Name: "vm-three", Nodes: 3, Limit: GroupLimit, Form: formShared, Begin: Begin}
 	One   = &lab.Group{Name: "vm-one", Nodes: 1, Limit: GroupLimit, Form: formShared, Begin: Begin}
+	// Another is like One. The cases of both run side by side.
+	Another = &lab.Group{Name: "vm-another", Nodes: 1, Limit: GroupLimit, Form: formShared, Begin: Begin}
 )
 
 // Setup describes a formed cluster of virtual machines, which cases share.
@@ -76,7 +78,8 @@ func (k Setup) Case(name string, run func(ctx context.Context, c *harness.Cluste
 // WithJournals runs a case, and saves the nodes' journals if its logs are kept.
 func WithJournals(ctx context.Context, c *harness.Cluster, name string, run func(ctx context.Context, c *harness.Cluster) error) error {
 	err := run(ctx, c)
-	if err != nil || lab.KeepsLogs() {
+	isInterrupted := errors.Is(ctx.Err(), context.Canceled)
+	if (err != nil || lab.KeepsLogs()) && !isInterrupted {
 		KeepJournals(ctx, c, strings.ReplaceAll(strings.TrimPrefix(name, "vm/"), "/", "-"))
 	}
 	return err
@@ -156,11 +159,21 @@ func rewindImage(ctx context.Context, c *harness.Cluster) error {
 // Form forms a cluster by the manual, on nodes with the installed package.
 func Form(ctx context.Context, l *lab.Lab, edits ...harness.Edit) (*harness.Cluster, error) {
 	c := &harness.Cluster{Lab: l}
-	return c, FormWith(ctx, c, true, edits...)
+	return c, FormWith(ctx, c, edits...)
 }
 
-// FormWith is Form. Without usual the nodes get neither Ceph nor a watchdog.
-func FormWith(ctx context.Context, c *harness.Cluster, usual bool, edits ...harness.Edit) (err error) {
+// FormWith is Form for a cluster of which some machines may not be nodes.
+func FormWith(ctx context.Context, c *harness.Cluster, edits ...harness.Edit) error {
+	return WithJournals(ctx, c, "form", func(ctx context.Context, c *harness.Cluster) error {
+		if err := Join(ctx, c, true, edits...); err != nil {
+			return err
+		}
+		return CreateVolume(ctx, c)
+	})
+}
+
+// Join forms a cluster without a volume. Without usual the nodes get neither Ceph nor a watchdog.
+func Join(ctx context.Context, c *harness.Cluster, usual bool, edits ...harness.Edit) error {
 	c.Address, c.CLI = lab.ServiceAddress(1), "/usr/sbin/keepone"
 	equip := func(n *lab.Node) error {
 		if usual {
@@ -175,11 +188,6 @@ func FormWith(ctx context.Context, c *harness.Cluster, usual bool, edits ...harn
 	for _, change := range edits {
 		change(c)
 	}
-	defer func() {
-		if err != nil && ctx.Err() == nil { // after Ctrl-C no journals are saved
-			KeepJournals(ctx, c, "form")
-		}
-	}()
 	for _, n := range c.Nodes() {
 		if !usual {
 			break
@@ -234,15 +242,12 @@ func FormWith(ctx context.Context, c *harness.Cluster, usual bool, edits ...harn
 	if err := harness.Put(ctx, first, "/root/front-end.tar", string(text)); err != nil {
 		return err
 	}
-	if err := AwaitProfiles(ctx, c); err != nil {
-		return err
-	}
-	if c.BeforeVolume != nil {
-		if err := c.BeforeVolume(); err != nil {
-			return err
-		}
-	}
-	if _, err := c.Keepone(ctx, first, "volume", "create", harness.Service, "--size", cmp.Or(c.VolumeSize, "256M"), "--from", "/root/front-end.tar"); err != nil {
+	return AwaitProfiles(ctx, c)
+}
+
+// CreateVolume follows Join. It returns when the service runs, and every other node could take it.
+func CreateVolume(ctx context.Context, c *harness.Cluster) error {
+	if _, err := c.Keepone(ctx, c.Node(1), "volume", "create", harness.Service, "--size", cmp.Or(c.VolumeSize, "256M"), "--from", "/root/front-end.tar"); err != nil {
 		return err
 	}
 	if err := c.AwaitRunning(ctx, FormLimit); err != nil {

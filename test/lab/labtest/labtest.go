@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -91,7 +92,7 @@ func Run(t *testing.T, binDir string, selection Selection) {
 	case testing.Short():
 		s.runAll(selection.short(lab.Cases()))
 	default:
-		s.runAll(ordered(lab.Cases()))
+		s.runAll(ordered(withoutMeasurements(lab.Cases(), flag.Lookup("test.run").Value.String())))
 	}
 	if ctx.Err() != nil {
 		t.Errorf("stopped: %v", context.Cause(ctx))
@@ -112,8 +113,8 @@ func (s *suite) runAll(list []lab.Case) {
 func (s *suite) runStages(list []lab.Case) {
 	for _, stage := range stages(list) {
 		n := 1
-		if stage.way == parallel && s.unsupported == nil {
-			n = jobs()
+		if s.unsupported == nil {
+			n = stage.way.atOnce(jobs(), runtime.NumCPU())
 		}
 		s.run(stage.rows, n)
 		s.runAgain()
@@ -310,9 +311,24 @@ func (s *suite) runAgain() {
 			s.record(lab.ResultOf(c, err))
 			continue
 		}
-		s.t.Run(c.Name+"/alone", func(t *testing.T) { s.runCase(t, c, nil, false) })
+		s.t.Run(c.Name+"/alone", func(t *testing.T) { s.runAlone(t, c) })
 	}
 	s.again = nil
+}
+
+// runAlone runs a case on a new cluster. Only a group can form its virtual machines.
+func (s *suite) runAlone(t *testing.T, c lab.Case) {
+	if !c.Machines || c.Group == nil {
+		s.runCase(t, c, nil, false)
+		return
+	}
+	shared := s.host.Share(c.Group)
+	defer func() {
+		if err := shared.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	s.runCase(t, c, shared, false)
 }
 
 // report adds the results since the last call to test.json, and prints their summary.

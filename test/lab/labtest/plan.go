@@ -12,19 +12,34 @@ import (
 type way int
 
 const (
-	alone      way = iota // it needs the machine for itself
-	parallel              // it runs beside others
-	onMachines            // it has virtual machines, and runs alone
+	alone        way = iota // it needs the machine for itself
+	parallel                // it runs beside others
+	onOneMachine            // it has one virtual machine, which occupies one processor
+	onMachines              // it has several virtual machines, and runs alone
 )
 
 func wayOf(c lab.Case) way {
 	switch {
+	case c.Machines && c.Nodes == 1:
+		return onOneMachine
 	case c.Machines:
 		return onMachines
 	case c.Alone, c.OnHost != nil && !c.Parallel:
 		return alone
 	}
 	return parallel
+}
+
+// atOnce returns how many rows of cases may run at once, given the value of -parallel.
+func (w way) atOnce(jobs, processors int) int {
+	switch w {
+	case parallel:
+		return jobs
+	case onOneMachine:
+		return min(jobs, processors)
+	case alone, onMachines:
+	}
+	return 1
 }
 
 // stage has cases that run in the same way. The cases of a row share a cluster.
@@ -40,8 +55,9 @@ func ordered(list []lab.Case) []lab.Case {
 		of[wayOf(c)] = append(of[wayOf(c)], c)
 	}
 	shared, single := byGroup(of[parallel])
+	sharedOne, singleOne := byGroup(of[onOneMachine])
 	sharedMachines, singleMachines := byGroup(of[onMachines])
-	return slices.Concat(of[alone], shared, mixed(single), singleMachines, sharedMachines) // rows take longest
+	return slices.Concat(of[alone], shared, mixed(single), sharedOne, singleOne, singleMachines, sharedMachines) // rows take longest
 }
 
 // stages cuts a list of cases into stages and rows, and keeps its order.

@@ -56,6 +56,37 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestSingleMachinesRunSideBySide(t *testing.T) {
+	one := &lab.Group{}
+	list := ordered([]lab.Case{
+		{Name: "vm/three", Machines: true, Nodes: 3},
+		{Name: "vm/own", Machines: true, Nodes: 1},
+		{Name: "vm/a", Machines: true, Nodes: 1, Group: one},
+		{Name: "vm/b", Machines: true, Nodes: 1, Group: one},
+	})
+	if got, want := names(list), "vm/a+vm/b vm/own | vm/three"; got != want {
+		t.Fatalf("got %s, want %s", got, want)
+	}
+	for i, want := range []int{2, 1} {
+		if got := stages(list)[i].way.atOnce(3, 2); got != want {
+			t.Errorf("stage %d runs %d rows at once on two processors, want %d", i, got, want)
+		}
+	}
+}
+
+func TestMeasurementRunsOnlyByName(t *testing.T) {
+	list := []lab.Case{{Name: "vm/lun"}, {Name: "vm/lun-figures", Measures: true}}
+	for pattern, want := range map[string]string{
+		"":                             "vm/lun",
+		"^TestLab$/^vm$/^lun.*$":       "vm/lun",
+		"^TestLab$/^vm$/^lun-figures$": "vm/lun vm/lun-figures",
+	} {
+		if got := names(withoutMeasurements(list, pattern)); got != want {
+			t.Errorf("-run %q: got %s, want %s", pattern, got, want)
+		}
+	}
+}
+
 func TestMixed(t *testing.T) {
 	var list []lab.Case
 	for _, name := range strings.Fields("a/1 a/2 b/1 b/2 b/3 b/4 b/5 b/6") {

@@ -3,7 +3,9 @@ package labtest
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/internal/progress"
@@ -31,13 +33,20 @@ func (s Selection) others(all []lab.Case, only string) ([]lab.Case, error) {
 		return nil, fmt.Errorf("-only is %q, expected namespaces or vm", only)
 	}
 	var list []lab.Case
-	for _, c := range all {
+	for _, c := range withoutMeasurements(all, "") {
 		wanted := only == "" || c.Machines == (only == "vm")
 		if wanted && !slices.Contains(s.Short, c.Name) {
 			list = append(list, c)
 		}
 	}
 	return list, nil
+}
+
+// withoutMeasurements omits the cases that only produce figures, unless the pattern of -run names them.
+func withoutMeasurements(all []lab.Case, pattern string) []lab.Case {
+	return slices.DeleteFunc(slices.Clone(all), func(c lab.Case) bool {
+		return c.Measures && !strings.Contains(pattern, path.Base(c.Name))
+	})
 }
 
 // pending returns the cases that have not passed, in the order in which they run. Those with the
