@@ -180,6 +180,9 @@ func (l *Lab) makeBackends() error {
 	if !l.opts.Machines {
 		return nil
 	}
+	if err := l.isolateSharedMemory(); err != nil {
+		return err
+	}
 	for _, n := range l.nodes {
 		var err error
 		if n.backend, err = machines.New(n); err != nil {
@@ -216,7 +219,10 @@ func (h *Host) PrepareMachines(ctx context.Context) error {
 	return os.Setenv(MachinesEnv, prepared)
 }
 
-// DescribeMachines returns how virtual machines run here: "kvm", "tcg", or "none".
+// Emulated describes virtual machines whose processor is emulated.
+const Emulated = "tcg"
+
+// DescribeMachines returns how virtual machines run here: "kvm", Emulated, or "none".
 func DescribeMachines() string { return machines.Describe(os.Getenv(MachinesEnv)) }
 
 func init() {

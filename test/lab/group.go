@@ -149,7 +149,7 @@ func (s *SharedCluster) Close() error {
 func runGroup(ctx context.Context, ns *Namespaces, args []string) error {
 	return ns.logged(args, func(c Case, log io.Writer) (err error) {
 		group := c.Group
-		l, err := New(ctx, ns, Options{Nodes: group.Nodes, NoCeph: group.NoCeph, Machines: c.Machines, Bonds: group.Bonds, Log: log})
+		l, err := New(ctx, ns, Options{Nodes: group.Nodes, NoCeph: group.NoCeph, Machines: c.Machines, SlowMotion: c.allowsSlowMotion(), Bonds: group.Bonds, Log: log})
 		if err != nil {
 			return err
 		}

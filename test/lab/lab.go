@@ -22,6 +22,7 @@ type Options struct {
 	NoCeph       bool       // only nodes and BMCs
 	CephSpread   bool       // a mon and an OSD on each of the first three nodes, instead of one of each beside the nodes
 	Machines     bool       // the nodes are virtual machines
+	SlowMotion   bool       // the clocks of emulated machines run slowly
 	Bonds        bool       // each machine has two cables to the switch of link 0
 	DefaultPaxos bool       // keep Ceph's default timing of proposals
 	CephTiming   CephTiming // with CephSpread: how soon Ceph notices a lost node

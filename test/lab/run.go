@@ -161,7 +161,7 @@ func runCase(ctx context.Context, ns *Namespaces, args []string) error {
 	return ns.logged(args, func(c Case, log io.Writer) (err error) {
 		l, err := New(ctx, ns, Options{
 			Nodes: c.Nodes, NoCeph: c.NoCeph, CephSpread: c.CephSpread, CephTiming: c.CephTiming, LogWriters: c.LogWriters,
-			Machines: c.Machines, Bonds: c.Bonds, Programs: c.Programs, Log: log,
+			Machines: c.Machines, SlowMotion: c.allowsSlowMotion(), Bonds: c.Bonds, Programs: c.Programs, Log: log,
 		})
 		if err != nil {
 			return err

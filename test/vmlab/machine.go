@@ -140,6 +140,7 @@ func (m *machine) Start(context.Context) (*exec.Cmd, error) {
 	}
 	argv := m.argv()
 	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Env = append(os.Environ(), clockEnv(m.node.Clock())...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
@@ -155,6 +156,9 @@ func (m *machine) Start(context.Context) (*exec.Cmd, error) {
 func (m *machine) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyBound)
 	defer cancel()
+	if slowdown, _ := m.node.Clock(); slowdown > 1 {
+		defer relaxTimers(m.node.InitPID())
+	}
 	if m.restored.Load() {
 		m.hasBooted.Store(true)
 		return m.awaitShell(ctx)

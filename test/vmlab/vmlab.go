@@ -29,7 +29,7 @@ func init() {
 // The ways to run a guest.
 const (
 	kvm = "kvm"
-	tcg = "tcg"
+	tcg = lab.Emulated
 )
 
 // prepared is passed to each lab.
@@ -63,6 +63,9 @@ func prepare(ctx context.Context, host *lab.Host) (string, error) {
 		if _, err := exec.LookPath(t.name); err != nil {
 			return "", fmt.Errorf("%w: virtual machines need %s: apt-get install --no-install-recommends %s", lab.ErrUnsupported, t.name, t.pkg)
 		}
+	}
+	if _, err := os.Stat(libfaketime); err != nil {
+		return "", fmt.Errorf("%w: virtual machines need %s: apt-get install libfaketime", lab.ErrUnsupported, libfaketime)
 	}
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
 		return "", fmt.Errorf("%w: virtual machines need /dev/net/tun: modprobe tun", lab.ErrUnsupported)

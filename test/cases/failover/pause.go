@@ -125,7 +125,7 @@ func pauseOnMachines(ctx context.Context, c *harness.Cluster) error {
 		func() error {
 			return harness.Each(c.Nodes(), func(n *lab.Node) error { return harness.LoseLinks(ctx, n) })
 		},
-		func() error { return harness.Pass(ctx, switchAway) },
+		func() error { return c.PassOnNodes(ctx, switchAway) },
 		func() error { return harness.Each(c.Nodes(), func(n *lab.Node) error { return n.Heal(ctx) }) },
 		acknowledges,
 		func() error {

@@ -125,7 +125,7 @@ func (n *nas) hangsEverywhere() error {
 	return harness.InTurn(
 		n.writesForever(holder), n.drops(n.Nodes()...),
 		n.Shows(machines.StepLimit, "status --all", "node can use its storage", "set optional = true"),
-		func() error { return harness.Pass(n.Ctx, time.Minute) },
+		func() error { return n.PassOnNodes(n.Ctx, time.Minute) },
 		func() error { return n.StaysAt(n.Ctx, holder, epoch) },
 		n.on(holder, `[ "$(pgrep --count --exact stat)" -le 2 ]`),
 		n.Prints(holder, "service stop one --yes", true),

@@ -234,7 +234,7 @@ func (s *san) grow() error {
 }
 
 // awaitPathLoss waits for iSCSI and multipathd, which need 15 s to give a path up.
-func (s *san) awaitPathLoss() error { return harness.Pass(s.Ctx, 25*time.Second) }
+func (s *san) awaitPathLoss() error { return s.PassOnNodes(s.Ctx, 25*time.Second) }
 
 // multipathDevice sets $map to the directory of the multipath device in sysfs, for the rest of a script.
 const multipathDevice = `map=$(dirname $(dirname $(grep -l ^mpath- /sys/block/dm-*/dm/uuid))); `
@@ -268,7 +268,7 @@ func (s *san) writeCache() error {
 }
 
 func (s *san) targetAway() error {
-	return s.whileWriting(s.drop(s.target.Address(0), s.target.Address(1)), func() error { return harness.Pass(s.Ctx, time.Minute) }, s.drop(), s.whole)
+	return s.whileWriting(s.drop(s.target.Address(0), s.target.Address(1)), func() error { return s.PassOnNodes(s.Ctx, time.Minute) }, s.drop(), s.whole)
 }
 
 // targetCut cuts the target's power. Without its files it has no reservations afterwards, as one without APTPL.

@@ -28,8 +28,13 @@ type sanSetup struct {
 
 // Case returns a case that gets the machines.
 func (k sanSetup) Case(name string, run func(*san) error) lab.Case {
+	group := sanGroup
+	if k.measures { // it needs machines that run in real time
+		own := *sanGroup
+		group = &own
+	}
 	return lab.Case{
-		Name: name, Nodes: sanGroup.Nodes, Machines: true, Group: sanGroup, Measures: k.measures, Limit: 90 * time.Minute, Takes: 45 * time.Minute,
+		Name: name, Nodes: sanGroup.Nodes, Machines: true, Group: group, Measures: k.measures, Limit: 90 * time.Minute, Takes: 45 * time.Minute,
 		Run: func(ctx context.Context, t *lab.T) error {
 			s := *t.Formed.(*san)
 			cluster := *s.Cluster // changes to the document must not reach the next case

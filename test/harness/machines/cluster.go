@@ -36,17 +36,21 @@ const (
 	KernelVolume = "/var/lib/keepone/volumes/one"
 )
 
-// slowTiming is for emulated machines, where a handshake may take most of a second.
-const slowTiming = `
+// SlowTiming returns the document's timing for emulated machines, where a handshake may take most of a second. Its
+// timeouts take the same real time in slow motion.
+func SlowTiming(l *lab.Lab) string {
+	second := time.Second / time.Duration(l.Slowdown())
+	return fmt.Sprintf(`
 [timing]
 heartbeat = "500ms"
-suspect = "4s"
-lease = "13s"
-lease_margin = "2s"
-down = "13s"
-raft_election = "2500ms"
+suspect = "%[1]v"
+lease = "%[2]v"
+lease_margin = "%[3]v"
+down = "%[2]v"
+raft_election = "%[4]v"
 
-`
+`, 4*second, 13*second, 2*second, 12*second/5)
+}
 
 // Each is formed once, and restored before each of its cases.
 var (
@@ -183,8 +187,8 @@ func Join(ctx context.Context, c *harness.Cluster, usual bool, edits ...harness.
 		}
 		return enable(ctx, n)
 	}
-	c.Document = strings.NewReplacer("manager = \"keepone\"\n", "manager = \"keepone\"\n"+slowTiming, `"librbd"`, `"krbd"`, `"svc0"`, `"br0"`, `start_limit = "30s"`, `start_limit = "3m"`,
-		`stop_limit = "10s"`, `stop_limit = "30s"`, `timeout = "1s"`, `timeout = "3s"`).Replace(c.Text())
+	c.Document = strings.NewReplacer("manager = \"keepone\"\n", "manager = \"keepone\"\n"+SlowTiming(c.Lab), `"librbd"`, `"krbd"`, `"svc0"`, `"br0"`, `start_limit = "30s"`, `start_limit = "3m"`,
+		`stop_limit = "10s"`, `stop_limit = "30s"`, `interval = "500ms"`, `interval = "2s"`, `timeout = "1s"`, `timeout = "3s"`).Replace(c.Text())
 	for _, change := range edits {
 		change(c)
 	}

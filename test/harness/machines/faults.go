@@ -15,7 +15,7 @@ import (
 const GroupsOfOne = "find /sys/fs/cgroup/keepone/one /sys/fs/cgroup/keepone.slice -name cgroup.procs 2>/dev/null"
 
 // SetClocks sets the machines' clocks as a time server would, which the lab does not have: restored
-// machines are minutes behind, and emulated ones drift. Their RTC has the host's time, in whole
+// machines are minutes behind, and emulated ones drift. Their RTCs have the same time, in whole
 // seconds.
 func SetClocks(ctx context.Context, c *harness.Cluster) error {
 	var errs []error
