@@ -135,9 +135,7 @@ func wantCache(ctx context.Context, c *harness.Cluster) error {
 	if err != nil {
 		return err
 	}
-	// LVM takes seconds on emulated machines, and a cache may use a sixth of the start limit.
-	with := strings.NewReplacer(`mapper = "krbd"`, `mapper = "krbd"`+"\n"+`cache = { volume_group = "ssd", size = "128M" }`,
-		`start_limit = "90s"`, `start_limit = "4m"`).Replace(text)
+	with := strings.Replace(text, `mapper = "krbd"`, `mapper = "krbd"`+"\n"+`cache = { volume_group = "ssd", size = "128M" }`, 1)
 	if err := harness.Put(ctx, n, "/root/cached.toml", with); err != nil {
 		return err
 	}

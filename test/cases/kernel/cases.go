@@ -50,26 +50,25 @@ func Cases() []lab.Case {
 		one.Case("vm/kernel/power-cut", func(ctx context.Context, c *harness.Cluster) error {
 			return expectBack(ctx, c, func(ctx context.Context, n *lab.Node) error { return errors.Join(n.PowerCut(ctx), n.PowerOn(ctx)) })
 		}),
-		one.Case("vm/kernel/upgrade", upgradeInTurn),
 		one.Case("vm/kernel/noshare", noShare),
 		one.Case("vm/kernel/daemon-restart", func(ctx context.Context, c *harness.Cluster) error {
 			return livesThrough(ctx, c, "systemctl restart keeponed", "systemctl restart keepone-guard", "systemctl kill -s KILL keeponed")
 		}),
-		// With three nodes, another leader renews the lease when a leading daemon hangs.
-		three.Case("vm/daemon-hangs", func(ctx context.Context, c *harness.Cluster) error { return livesThrough(ctx, c, hungDaemon) }),
 		one.Case("vm/kernel/stop", kernelStop),
 		three.Case("vm/panic", func(ctx context.Context, c *harness.Cluster) error { // the watchdog resets it: either proof may be first
 			return expectKernelTakeover(ctx, c, "", machines.PanicKernel)
 		}),
-		three.Case("vm/hang", hangAndWake),
-		three.Case("vm/links-lost", func(ctx context.Context, c *harness.Cluster) error { // its BMC works: on a slow machine it may answer before Ceph
-			return expectKernelTakeover(ctx, c, "", harness.LoseLinks)
+		three.Case("vm/hang", func(ctx context.Context, c *harness.Cluster) error {
+			// With three nodes, another leader renews the lease when a leading daemon hangs.
+			if err := errors.Join(livesThrough(ctx, c, hungDaemon), c.AwaitCandidates(ctx, machines.FormLimit)); err != nil {
+				return err
+			}
+			return hangAndWake(ctx, c)
 		}),
 		three.Case("vm/links-and-bmc-lost", containsItself),
 		three.Case("vm/unmount-hangs", unmountHangs),
 		three.Case("vm/watchdog-proves", watchdogProves),
 		three.Case("vm/watchdog", guardHangs),
-		three.Case("vm/fence", fencedByHand),
 		one.Case("vm/kernel/slow-modprobe", containsWithSlowModprobe),
 		{Name: "vm/monitor-lost", Nodes: 1, Machines: true, Takes: machines.AloneTakes, Limit: machines.CaseLimit, Run: monitorLost},
 		one.Case("vm/kernel/new-key", keyTooNewForKernel),

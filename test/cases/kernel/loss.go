@@ -13,24 +13,22 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// fencedByHand has an operator fence the holder, and power it on by its BMC. It returns as a
-// candidate.
-func fencedByHand(ctx context.Context, c *harness.Cluster) error {
-	t, err := machines.FailOverMachine(ctx, c, func(ctx context.Context, holder *lab.Node) error {
-		_, err := c.Keepone(ctx, c.AnyUp(holder), "fence", holder.Name, "--yes")
-		if err == nil && holder.IsUp() {
-			err = fmt.Errorf("%s is said to be fenced, and is on", holder.Name)
-		}
-		return err
-	})
-	if err != nil {
+// fenceByHand has an operator fence a node.
+func fenceByHand(ctx context.Context, c *harness.Cluster, n *lab.Node) error {
+	_, err := c.Keepone(ctx, c.AnyUp(n), "fence", n.Name, "--yes")
+	if err == nil && n.IsUp() {
+		err = fmt.Errorf("%s is said to be fenced, and is on", n.Name)
+	}
+	return err
+}
+
+// powerOnByBMC powers a node on from another one, and waits until it could take the service.
+func powerOnByBMC(ctx context.Context, c *harness.Cluster, n *lab.Node) error {
+	b := n.BMC()
+	if _, err := harness.Sh(ctx, c.AnyUp(n), fmt.Sprintf("ipmitool -I lanplus -C %d -H %s -U %s -P %s power on", lab.CipherSuite, b.Address, b.User, b.Password)); err != nil {
 		return err
 	}
-	b := t.From.BMC()
-	if _, err := harness.Sh(ctx, t.To, fmt.Sprintf("ipmitool -I lanplus -C %d -H %s -U %s -P %s power on", lab.CipherSuite, b.Address, b.User, b.Password)); err != nil {
-		return err
-	}
-	return errors.Join(harness.NothingLost(t.Verdict), harness.Named(t, "bmc-off"), t.From.AwaitReady(ctx), c.AwaitCandidates(ctx, machines.FormLimit))
+	return errors.Join(n.AwaitReady(ctx), c.AwaitCandidates(ctx, machines.FormLimit))
 }
 
 // containsItself loses a holder together with its BMC. Only the node's own guard can stop the

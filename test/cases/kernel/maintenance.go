@@ -15,13 +15,17 @@ import (
 
 // Maintenance of a healthy cluster.
 
-// rebootInTurn drains, reboots and undrains each node. The service is interrupted only for the
-// moves.
+// rebootInTurn drains, reboots and undrains the holder, and then the next holder, so that the quorum needs the first
+// one. The service is interrupted only for the moves.
 func rebootInTurn(ctx context.Context, c *harness.Cluster) error {
 	client := c.Client(ctx, c.Address)
 	defer client.Stop()
-	for _, n := range c.Nodes() {
-		other := c.Node(n.Index%len(c.Nodes()) + 1)
+	for range 2 {
+		n, _, err := c.Holder(ctx, c.AnyUp())
+		if err != nil {
+			return err
+		}
+		other := c.AnyUp(n)
 		if _, err := c.Keepone(ctx, other, "drain", n.Name, "--yes"); err != nil {
 			return err
 		}
@@ -29,7 +33,7 @@ func rebootInTurn(ctx context.Context, c *harness.Cluster) error {
 		if err != nil {
 			return err
 		}
-		if _, err := harness.Sh(ctx, n, "systemd-run --quiet --on-active=1 systemctl reboot"); err != nil {
+		if _, err := harness.Sh(ctx, n, "systemd-run --quiet --on-active=1 --timer-property=AccuracySec=100ms systemctl reboot"); err != nil {
 			return err
 		}
 		if err := awaitReboot(ctx, n, before); err != nil {
@@ -81,10 +85,10 @@ func upgradeInTurn(ctx context.Context, c *harness.Cluster) error {
 	if err != nil {
 		return err
 	}
+	if err := harness.Each(c.Nodes(), func(n *lab.Node) error { return harness.Put(ctx, n, "/root/newer.deb", newer) }); err != nil {
+		return err
+	}
 	for _, n := range c.Nodes() {
-		if err := harness.Put(ctx, n, "/root/newer.deb", newer); err != nil {
-			return err
-		}
 		if _, err := harness.ShWithin(ctx, n, machines.InstallLimit, "dpkg -i /root/newer.deb && systemctl restart keepone-guard keeponed"); err != nil {
 			return err
 		}

@@ -56,13 +56,13 @@ func keyTooNewForKernel(ctx context.Context, c *harness.Cluster) error {
 	return err
 }
 
-// mixedMappers fails over from a holder with krbd to one with librbd, and back. No record is lost (I6, I8).
+// mixedMappers fails over from a holder with krbd to one with librbd, and back. An operator fences the first
+// holder, and the second loses its power. No record is lost (I6, I8).
 func mixedMappers(ctx context.Context, c *harness.Cluster) error {
 	const (
 		block   = "echo 'install rbd /bin/false' >/etc/modprobe.d/no-rbd.conf && rmmod rbd"
 		unblock = "rm /etc/modprobe.d/no-rbd.conf"
 	)
-	powerCut := func(ctx context.Context, n *lab.Node) error { return n.PowerCut(ctx) }
 	first, _, err := c.Holder(ctx, c.Node(1))
 	if err != nil {
 		return err
@@ -85,11 +85,11 @@ func mixedMappers(ctx context.Context, c *harness.Cluster) error {
 		return err
 	}
 
-	t, err := machines.FailOverMachine(ctx, c, powerCut)
+	t, err := machines.FailOverMachine(ctx, c, func(ctx context.Context, n *lab.Node) error { return fenceByHand(ctx, c, n) })
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(harness.NothingLost(t.Verdict), awaitWords(ctx, t.To, "findmnt -no SOURCE "+machines.KernelVolume, "/dev/loop")); err != nil {
+	if err := errors.Join(harness.NothingLost(t.Verdict), harness.Named(t, "bmc-off"), awaitWords(ctx, t.To, "findmnt -no SOURCE "+machines.KernelVolume, "/dev/loop")); err != nil {
 		return fmt.Errorf("from krbd to librbd: %w", err)
 	}
 
@@ -101,13 +101,13 @@ func mixedMappers(ctx context.Context, c *harness.Cluster) error {
 			return err
 		}
 	}
-	if err := errors.Join(first.PowerOn(ctx), first.AwaitReady(ctx), c.AwaitCandidates(ctx, machines.FormLimit)); err != nil {
+	if err := powerOnByBMC(ctx, c, first); err != nil {
 		return err
 	}
 	if err := awaitWords(ctx, t.To, "keepone doctor --all", "has the module rbd and can use the Ceph key (all nodes)"); err != nil {
 		return err
 	}
-	if err := expectKernelTakeover(ctx, c, "", powerCut); err != nil {
+	if err := expectKernelTakeover(ctx, c, "", harness.PowerCut); err != nil {
 		return fmt.Errorf("from librbd to krbd: %w", err)
 	}
 	return nil

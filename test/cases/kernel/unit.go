@@ -148,7 +148,7 @@ func rebootedAsItRuns(ctx context.Context, c *harness.Cluster) error {
 	if err != nil {
 		return err
 	}
-	if _, err := harness.Sh(ctx, n, "systemd-run --quiet --on-active=1 systemctl reboot"); err != nil {
+	if _, err := harness.Sh(ctx, n, "systemd-run --quiet --on-active=1 --timer-property=AccuracySec=100ms systemctl reboot"); err != nil {
 		return err
 	}
 	if err := harness.Await(ctx, machines.TakeoverLimit, "service after the reboot", func() error {

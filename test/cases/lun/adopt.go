@@ -26,18 +26,37 @@ const followLargeBacking = multipathDevice + `for path in /sys/block/sd?; do ech
 
 // shrinkSystem removes what the target does not need once it exports the LUN. Emulated machines copy 2 MB per second.
 const shrinkSystem = `cd /usr && rm -rf lib/python3* lib/ocf lib/udev/hwdb* lib/*/gconv lib/*/perl* lib/*/rados-classes share/perl share/misc bin/lxc-* sbin/keepone*
+	rm -rf share/zoneinfo share/pacemaker share/ca-certificates libexec/lxc lib/openvswitch-switch lib/apt lib/*/ceph /var/lib/dpkg/info /etc/ssl/certs /root/*.deb
+	for name in icu apt- gio glib db- xml2 rados netsnmp snmp nss3 OpenIPMI lxc unbound gluster curl mvec freebl; do rm -f lib/*-linux-gnu/lib$name*; done
+	rm -f bin/fio bin/busybox bin/ipmitool bin/rados bin/ovs* bin/sg_* sbin/xfs_* sbin/pdata_tools
 	find bin sbin lib/*-linux-gnu -type f -size +2M ! -name 'libcrypto*' ! -name 'libsystemd*' ! -name 'libstdc++*' -delete`
 
-// adopts moves a front-end into the LUN, with an interruption and a killed job, and undoes that.
+// enlargeLUN makes room for an adoption.
+func (s *san) enlargeLUN() error {
+	if err := s.on(s.target, largeBacking)(); err != nil {
+		return err
+	}
+	return harness.Each(s.Nodes(), func(n *lab.Node) error { return s.on(n, followLargeBacking)() })
+}
+
+func (s *san) adoptCommand() string {
+	return "adopt root@" + s.target.Address(0) + " --size 2000M --yes"
+}
+
+// adopts moves a front-end into the empty LUN. No record is lost.
 func (s *san) adopts() error {
-	node := s.Node(1)
-	adopt := "adopt root@" + s.target.Address(0) + " --size 2000M --yes"
+	if err := harness.InTurn(s.enlargeLUN, s.on(s.target, shrinkSystem), s.startOldFrontEnd); err != nil {
+		return err
+	}
+	return s.afterWriting(s.Prints(s.Node(1), s.adoptCommand(), true), s.on(s.target, "! systemctl is-active opennebula.service"), s.whole)
+}
+
+// adoptsAndUndoes moves a front-end into a used LUN, with an interruption and a killed job, and undoes that.
+func (s *san) adoptsAndUndoes() error {
+	node, adopt := s.Node(1), s.adoptCommand()
 	erase := "dd if=/dev/zero of=%s bs=1M count=1 oflag=direct"
 	return harness.InTurn(
-		s.on(s.target, largeBacking),
-		func() error {
-			return harness.Each(s.Nodes(), func(n *lab.Node) error { return s.on(n, followLargeBacking)() })
-		},
+		s.enlargeLUN,
 		s.createVolume,
 		s.withHolder(func(holder, _ *lab.Node) error {
 			return harness.InTurn(
@@ -56,7 +75,7 @@ func (s *san) adopts() error {
 		s.on(s.target, "systemctl is-active opennebula.service"),
 		s.Prints(node, "volume create one --size 256M --from /root/front-end.tar", false, "has the volume of an undone adoption"),
 		s.Prints(node, "service start one --no-wait", true), s.Shows(machines.StepLimit, "status --all", "an adoption that was undone"),
-		func() error { return harness.Pass(s.Ctx, 20*time.Second) },
+		func() error { return s.PassOnNodes(s.Ctx, 20*time.Second) },
 		func() error {
 			return harness.Each(s.Nodes(), func(n *lab.Node) error { return s.on(n, "! grep "+machines.KernelVolume+" /proc/self/mountinfo")() })
 		},

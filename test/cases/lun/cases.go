@@ -15,7 +15,7 @@ func Cases() []lab.Case {
 			}, s.refusals)
 		}),
 		sanSetup{}.Case("vm/adopt/lun", (*san).adopts),
-		sanSetup{thin: true}.Case("vm/adopt/lun-thin", (*san).adopts),
+		sanSetup{thin: true}.Case("vm/adopt/lun-thin", (*san).adoptsAndUndoes),
 		sanSetup{measures: true}.Case("vm/lun-beside-stock", func(s *san) error {
 			return harness.InTurn(s.createVolume, s.hangingHolder, s.powerCut, s.Prints(s.Node(1), "service stop one --yes", true), s.stockOnLUN)
 		}),

@@ -96,11 +96,11 @@ func (s *san) rehearsals() error {
 	})()
 }
 
-// upgradeUndone breaks the front-end. keepone returns to the state before, and has kept both states.
+// upgradeUndone breaks the front-end with a command that then fails. keepone returns to the state before, and has kept both states.
 func (s *san) upgradeUndone() error {
 	return s.withHolder(func(_, other *lab.Node) error {
 		return s.afterWriting(
-			s.Prints(other, "service upgrade one --auto-rollback -- rm /usr/bin/keepone-frontend", false, "one is running again in its state before the upgrade"),
+			s.Prints(other, "service upgrade one --auto-rollback -- rm /usr/bin/keepone-frontend /missing", false, "one is running again in its state before the upgrade"),
 			s.whole, s.Prints(other, "volume snapshot list one", true, "before-upgrade-", "before-rollback-"),
 			s.removeSnapshots(other),
 		)

@@ -17,16 +17,11 @@ func Cases() []lab.Case {
 		bareMachines{}.Case("vm/first-evening", func(ctx context.Context, c *harness.Cluster) error { return firstEvening(ctx, c) }),
 		machines.Setup{Group: vmBond}.Case("vm/bond-heartbeats", heartbeatsOnBond),
 		machines.Setup{Group: vmBond}.Case("vm/bond-lost", bondLost),
-		bareMachines{bonds: true}.Case("vm/first-evening-ovs", switchBridge.firstEvening),
-		bareMachines{bonds: true}.Case("vm/first-evening-vlan-bridge", usualVLANBridge.firstEvening),
+		bareMachines{bonds: true}.Case("vm/ovs", switchBridge.run),
+		bareMachines{bonds: true}.Case("vm/vlan-bridge", vlanAwareBridge.run),
 	}
 	for _, u := range []uplink{bondBackup, bondVLAN} { // the VLAN is on a bond with LACP
 		cases = append(cases, machines.Setup{Group: vmBond}.Case("vm/bond-"+u.name, func(ctx context.Context, c *harness.Cluster) error { return staysOn(ctx, c, u) }))
-	}
-	for _, b := range []trunkBridge{switchBridge, vlanAwareBridge} {
-		// Three nodes, because the two of vmBond would lose their quorum with a power cut.
-		group := &lab.Group{Name: "vm-" + b.name, Nodes: 3, Bonds: true, Limit: machines.GroupLimit, Form: b.form, Begin: beginOnTrunk}
-		cases = append(cases, machines.Setup{Group: group, Limit: 2 * machines.CaseLimit}.Case("vm/"+b.name, b.run))
 	}
 	return cases
 }

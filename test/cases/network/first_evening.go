@@ -20,7 +20,7 @@ type bareMachines struct{ bonds bool }
 // Case returns a case that installs a cluster, and then rehearses a command on it.
 func (b bareMachines) Case(name string, install func(context.Context, *harness.Cluster) error) lab.Case {
 	return lab.Case{
-		Name: name, Nodes: 3, Machines: true, Bonds: b.bonds, Takes: 8 * time.Minute, Limit: vmEveningLimit,
+		Name: name, Nodes: 3, Machines: true, Bonds: b.bonds, Takes: 15 * time.Minute, Limit: vmEveningLimit,
 		Run: func(ctx context.Context, t *lab.T) error {
 			c := &harness.Cluster{Lab: t.Lab, Address: lab.ServiceAddress(1), CLI: "/usr/sbin/keepone"}
 			return machines.WithJournals(ctx, c, name, func(ctx context.Context, c *harness.Cluster) error {
@@ -46,7 +46,7 @@ func rehearsesAlone(ctx context.Context, c *harness.Cluster) error {
 }
 
 // vmEveningLimit includes the installation of packages on three emulated machines.
-const vmEveningLimit = 25 * time.Minute
+const vmEveningLimit = 40 * time.Minute
 
 // firstEvening installs a cluster on three machines without keepone, as a person does who has the
 // package, Ceph's configuration with the administrator's key, and root's password on the other nodes.

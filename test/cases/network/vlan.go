@@ -17,7 +17,6 @@ import (
 // trunkBridge is a kind of bridge br0 on an active-backup bond of both cables. The node's own address is on
 // host0. If that is a port, the bridge itself is no member of the VLAN.
 type trunkBridge struct {
-	name string
 	// install runs once, and boot at each boot. $VLAN is the VLAN's ID, and $NODE the node's number.
 	install, boot string
 	// showPort prints the VLANs of the container's port, which must be wantPort.
@@ -27,7 +26,6 @@ type trunkBridge struct {
 }
 
 var switchBridge = trunkBridge{
-	name: "ovs",
 	install: `systemctl unmask --quiet openvswitch-switch ovsdb-server ovs-vswitchd ovs-record-hostname
 		systemctl enable --quiet --now openvswitch-switch
 		ovs-vsctl --timeout=60 add-br br0 -- add-bond br0 bond0 eth0 eth2 bond_mode=active-backup trunks=$VLAN \
@@ -40,32 +38,25 @@ var switchBridge = trunkBridge{
 }
 
 var vlanAwareBridge = trunkBridge{
-	name: "vlan-bridge",
+	// n1 has its address on a VLAN device, from which `keepone init` takes its proposals. The others have theirs on a port.
 	// The bridge of n2 has no default VLAN, for which LXC gets another configuration.
 	boot: `ip link add br0 type bridge vlan_filtering 1 vlan_default_pvid $((NODE != 2)) forward_delay 0 mcast_snooping 0
 		ip link add bond0 type bond mode active-backup miimon 100
 		for cable in eth0 eth2; do ip link set $cable down; ip link set $cable master bond0; done
-		ip link add host0 type veth peer name host0-br
-		for port in bond0 host0-br; do ip link set $port master br0 up; done
-		bridge vlan add dev bond0 vid $((VLAN - 10))-$((VLAN + 10))
-		bridge vlan add dev host0-br vid $VLAN pvid untagged
-		ip link set br0 up`,
+		ip link set bond0 master br0 up
+		ip link set br0 up
+		if [ $NODE = 1 ]; then
+			bridge vlan add dev bond0 vid $VLAN
+			bridge vlan add dev br0 vid $VLAN self
+			ip link add link br0 name host0 type vlan id $VLAN
+		else
+			bridge vlan add dev bond0 vid $((VLAN - 10))-$((VLAN + 10))
+			ip link add host0 type veth peer name host0-br
+			ip link set host0-br master br0 up
+			bridge vlan add dev host0-br vid $VLAN pvid untagged
+		fi`,
 	showPort: "bridge vlan show dev ko-one | tail -n +2", wantPort: fmt.Sprintf("ko-one %d PVID Egress Untagged", vlanID),
 	beforeCut: "true", afterCut: "true",
-}
-
-// usualVLANBridge has the node's address on a VLAN device, from which `keepone init` takes its proposals.
-var usualVLANBridge = trunkBridge{
-	name: vlanAwareBridge.name,
-	boot: `ip link add br0 type bridge vlan_filtering 1 forward_delay 0 mcast_snooping 0
-		ip link add bond0 type bond mode active-backup miimon 100
-		for cable in eth0 eth2; do ip link set $cable down; ip link set $cable master bond0; done
-		ip link set bond0 master br0 up
-		bridge vlan add dev bond0 vid $VLAN
-		bridge vlan add dev br0 vid $VLAN self
-		ip link set br0 up
-		ip link add link br0 name host0 type vlan id $VLAN`,
-	showPort: vlanAwareBridge.showPort, wantPort: vlanAwareBridge.wantPort,
 }
 
 const trunkUnit = `[Unit]
@@ -100,15 +91,6 @@ func (b trunkBridge) connect(ctx context.Context, n *lab.Node) error {
 	return err
 }
 
-func (b trunkBridge) form(ctx context.Context, t *lab.T) (any, error) {
-	if err := harness.Each(t.Nodes(), func(n *lab.Node) error { return b.connect(ctx, n) }); err != nil {
-		return nil, err
-	}
-	return machines.FormEdited(ctx, t, func(c *harness.Cluster) {
-		c.Document = strings.Replace(c.Document, `bridge = "br0"`, fmt.Sprintf("bridge = \"br0\"\nvlan = %d\nmove_after = \"30s\"", vlanID), 1)
-	})
-}
-
 // firstEvening installs a cluster with the dialogue of `keepone init`, which must propose the bridge.
 func (b trunkBridge) firstEvening(ctx context.Context, c *harness.Cluster) error {
 	if err := harness.Each(c.Nodes(), func(n *lab.Node) error { return b.connect(ctx, n) }); err != nil {
@@ -120,16 +102,24 @@ func (b trunkBridge) firstEvening(ctx context.Context, c *harness.Cluster) error
 	return b.checkPort(ctx, c)
 }
 
-func beginOnTrunk(ctx context.Context, formed any) error {
-	if err := harness.Each(formed.(*harness.Cluster).Nodes(), func(n *lab.Node) error { return n.SetTrunk(lab.Trunk{VLAN: vlanID}) }); err != nil {
+// adjustTiming gives the installed cluster the timing for emulated machines, and a short move_after.
+func adjustTiming(ctx context.Context, c *harness.Cluster) error {
+	n := c.Node(1)
+	text, err := c.Keepone(ctx, n, "config", "show", "--document")
+	if err != nil {
 		return err
 	}
-	return machines.Begin(ctx, formed)
+	text = strings.Replace(text, "[service.network]\n", "[service.network]\nmove_after = \"30s\"\n", 1) + machines.SlowTiming(c.Lab)
+	if err := harness.Put(ctx, n, harness.ClusterFile, text); err != nil {
+		return err
+	}
+	_, err = c.Keepone(ctx, n, "config", "apply", "--yes", harness.ClusterFile)
+	return err
 }
 
 func (b trunkBridge) run(ctx context.Context, c *harness.Cluster) error {
 	// The address conflict comes last, because a lost network moves no service to a node on which it has just failed.
-	for _, step := range []func(context.Context, *harness.Cluster) error{b.checkPort, b.powerCutAndBack, cablesOfTrunkLost, addressTakenInVLAN} {
+	for _, step := range []func(context.Context, *harness.Cluster) error{b.firstEvening, adjustTiming, b.powerCutAndBack, cablesOfTrunkLost, addressTakenInVLAN} {
 		if err := step(ctx, c); err != nil {
 			return err
 		}
@@ -220,7 +210,7 @@ func cablesOfTrunkLost(ctx context.Context, c *harness.Cluster) error {
 	client := c.Client(ctx, c.Address)
 	defer client.Stop()
 	const beyondMove = 45 * time.Second // longer than move_after
-	if err := errors.Join(holder.Plug(ctx, 0, false), harness.Pass(ctx, beyondMove)); err != nil {
+	if err := errors.Join(holder.Plug(ctx, 0, false), c.PassOnNodes(ctx, beyondMove)); err != nil {
 		return err
 	}
 	if _, err := client.AwaitAck(ctx, time.Now(), machines.StepLimit); err != nil {
