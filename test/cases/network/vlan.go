@@ -113,8 +113,21 @@ func adjustTiming(ctx context.Context, c *harness.Cluster) error {
 	if err := harness.Put(ctx, n, harness.ClusterFile, text); err != nil {
 		return err
 	}
-	_, err = c.Keepone(ctx, n, "config", "apply", "--yes", harness.ClusterFile)
-	return err
+	// A new lease needs maintenance mode, and raft_election a restart.
+	for _, command := range []string{"maintenance on --for 1h", "config apply " + harness.ClusterFile, "maintenance off"} {
+		if _, err := c.Keepone(ctx, n, append(strings.Fields(command), "--yes")...); err != nil {
+			return err
+		}
+	}
+	for _, n := range c.Nodes() {
+		if _, err := harness.Sh(ctx, n, "systemctl restart keeponed"); err != nil {
+			return err
+		}
+		if err := errors.Join(c.AwaitRunning(ctx, machines.FormLimit), c.AwaitCandidates(ctx, machines.FormLimit)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (b trunkBridge) run(ctx context.Context, c *harness.Cluster) error {
