@@ -93,10 +93,11 @@ func growFailed(ctx context.Context, c *harness.Cluster, n *lab.Node) error {
 	if _, err := client.AwaitAck(ctx, time.Now(), machines.StepLimit); err != nil {
 		return err
 	}
+	// The last line counts the active paths. keepone may have removed the failed device by then.
 	out, err := harness.Sh(ctx, n, `name=$(dmsetup ls --target multipath | cut -f1)
 		for path in $(dmsetup status $name | grep -o '[0-9]*:[0-9]*' | sort -u); do dmsetup message $name 0 "fail_path $path"; done
 		keepone volume grow one --size 900M; echo "code $?"
-		dmsetup status $name | grep -c '[0-9]:[0-9]* A '; true`)
+		dmsetup status $name 2>&1 | grep -c '[0-9]:[0-9]* A '; true`)
 	c.Logf("a failed volume: %s", out)
 	if err != nil || !strings.HasSuffix(out, "\n0") {
 		return errors.Join(err, fmt.Errorf("a failed volume accepts requests again: %s", out))
