@@ -15,7 +15,7 @@ import (
 // slowdown is small, because every timeout in the machines takes that many times longer.
 const slowdown = 2
 
-// allowsSlowMotion reports whether a case has enough machines to gain from slow motion, and reports no times.
+// allowsSlowMotion reports whether a case has three or more machines and is not a measurement.
 func (c Case) allowsSlowMotion() bool { return c.Machines && c.Nodes > 2 && !c.Measures }
 
 // Slowdown returns how many real seconds a second on the nodes takes.

@@ -51,7 +51,7 @@ var sites = map[string]*site{
 		ask: 10 * second, order: 5 * second, strike: 40 * second, help: 80 * second, well: 3 * time.Minute, rest: 90 * second,
 		phasesSlack: 5 * second, arrived: 3 * second, down: 2800 * time.Millisecond,
 	},
-	// Virtual machines without KVM boot in half a minute. slowTiming has the cluster's timing
+	// Virtual machines without KVM boot in half a minute. machines.SlowTiming has the cluster's timing
 	// there.
 	"vm": {
 		says: "virtual machines", machines: true, kinds: append(machineFaults, sharedFaults...), stretch: 3, users: 2, perFault: 4 * time.Minute, grace: 25 * time.Minute,

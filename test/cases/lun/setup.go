@@ -34,7 +34,7 @@ func (k sanSetup) Case(name string, run func(*san) error) lab.Case {
 		group = &own
 	}
 	return lab.Case{
-		Name: name, Nodes: sanGroup.Nodes, Machines: true, Group: group, Measures: k.measures, Limit: 90 * time.Minute, Takes: 45 * time.Minute,
+		Name: name, Nodes: sanGroup.Nodes, Machines: true, Group: group, Measures: k.measures, Limit: 90 * time.Minute, Takes: 20 * time.Minute,
 		Run: func(ctx context.Context, t *lab.T) error {
 			s := *t.Formed.(*san)
 			cluster := *s.Cluster // changes to the document must not reach the next case

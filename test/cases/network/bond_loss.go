@@ -14,7 +14,7 @@ import (
 
 // The front-end's network is a bridge on a bond, or on a VLAN on a bond.
 
-// beyondDown is longer than slowTiming's lease and down, after which a node would be fenced.
+// beyondDown is longer than machines.SlowTiming's lease and down, after which a node would be fenced.
 const beyondDown = 20 * time.Second
 
 // whileServing starts the service on an uplink, and runs faults while a user writes to the

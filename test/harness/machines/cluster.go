@@ -37,7 +37,7 @@ const (
 )
 
 // SlowTiming returns the document's timing for emulated machines, where a handshake may take most of a second. Its
-// timeouts take the same real time in slow motion.
+// timeouts take the same real time in slow motion, where a longer raft_election would not fit into the lease.
 func SlowTiming(l *lab.Lab) string {
 	second := time.Second / time.Duration(l.Slowdown())
 	return fmt.Sprintf(`
