@@ -165,8 +165,9 @@ func pulledPlugOnThePage(ctx context.Context, n cloudNight) error {
 		func() error {
 			return errors.Join(n.createVMs(ctx, n.victim, "NAME = \"<b>files\"\nLAB_NFS = yes"), n.estate.AwaitAddressesKnown(ctx))
 		},
-		n.Awaits(cloud.RestartLimit, browser.Has(tileOf(n.victim)+" .forecast.soon", "If its plug is pulled, 1 VM would stay down")),
+		// The list takes a new reading. The page alone spends 1% of its time on readings, which can be minutes apart on a busy machine.
 		func() error { return n.matchesVMList(ctx) },
+		n.Awaits(cloud.RestartLimit, browser.Has(tileOf(n.victim)+" .forecast.soon", "If its plug is pulled, 1 VM would stay down")),
 		func() error { return harness.CutWithBMC(ctx, n.victim) },
 		n.Awaits(cloud.RestartLimit, browser.Has(".steps", "To skip the wait")),
 		n.Awaits(cloud.DefaultGuestsAfter+cloud.RestartLimit, browser.Has("h1", "1 VM may be down: <b>files")+" && "+browser.Has(".steps", confirm)), n.Sees(cardsAre(1)),

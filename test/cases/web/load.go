@@ -64,8 +64,18 @@ func webLoad(ctx context.Context, c *harness.Cluster) error {
 	if err != nil {
 		return err
 	}
-	if after.Leader != before.Leader || after.Services[0].Epoch != before.Services[0].Epoch+1 {
-		return fmt.Errorf("%w: leader %s and epoch %d became %s and %d", lab.ErrBroken, before.Leader, before.Services[0].Epoch, after.Leader, after.Services[0].Epoch)
+	history, err := c.History(ctx, leader)
+	if err != nil {
+		return err
+	}
+	grants := 0 // the epoch does not count them, because a storage proof may raise it too
+	for _, e := range history {
+		if e.Kind == "grant" && e.Epoch > before.Services[0].Epoch {
+			grants++
+		}
+	}
+	if after.Leader != before.Leader || grants != 1 {
+		return fmt.Errorf("%w: got leader %s and %d grants, want %s and 1", lab.ErrBroken, after.Leader, grants, before.Leader)
 	}
 	if most := 3*quiet.Took() + 3*time.Second; busy.Took() > most {
 		return fmt.Errorf("the failover took %s under load, and %s without", busy.Took(), quiet.Took())
