@@ -72,7 +72,7 @@ func describeProgress(list []lab.Case, known map[string]progress.Entry) string {
 const (
 	usualCase       = 30 * time.Second
 	usualForming    = 20 * time.Second // of a shared cluster
-	machinesCase    = 90 * time.Second
+	machinesCase    = 150 * time.Second
 	machinesForming = 3 * time.Minute
 )
 
