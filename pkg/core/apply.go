@@ -106,14 +106,6 @@ func (n *nextState) newID() uint64 {
 	return n.NextID
 }
 
-// addEvent appends an event to the history.
-func (n *nextState) addEvent(e Event) {
-	e.ID = n.newID()
-	e.At = n.Now
-	e.Wall = n.entry.Wall
-	n.History = append(n.History[:len(n.History):len(n.History)], e)
-}
-
 // fence returns a copy of the fence that may be changed. putFence stores it.
 func (n *nextState) fence(id uint64) (Fence, error) {
 	for _, f := range n.Fences {

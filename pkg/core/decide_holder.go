@@ -61,14 +61,20 @@ func (d *decider) directHolder(svc Service) {
 		d.followManager(svc)
 	case g.Phase == PhaseReleasing: // wait for the holder
 	case svc.Stopped:
-		d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseStart, Reason: "stopped by an operator"})
+		d.propose(Release{
+			Service: svc.Name, Epoch: g.Epoch, Cause: CauseStart, Reason: "stopped by an operator",
+			Facts: &EventFacts{What: WhatReleasedByOperator, RequestKind: RequestStop},
+		})
 	case svc.movePending() && d.s.RollsBack(svc.Name):
 		d.releaseForRollback(svc)
 	case svc.movePending():
 		d.switchOver(svc)
 	case d.s.clientsCutOff(svc):
 		// after a fence that needs nothing more; no run of this grant can write
-		d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, Reason: "its storage clients were cut off"})
+		d.propose(Release{
+			Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, Reason: "its storage clients were cut off",
+			Facts: &EventFacts{What: WhatReleasedForFailure},
+		})
 	case d.s.runsCommand(svc.Name) && g.Phase == PhaseRunning: // it moves after the command
 	case node.Standby && d.drainHolder(svc):
 	case d.superviseRepair(svc):
@@ -78,6 +84,7 @@ func (d *decider) directHolder(svc Service) {
 		d.propose(Release{
 			Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true,
 			Reason: "the start did not finish in time",
+			Facts:  &EventFacts{What: WhatReleasedForFailure},
 		})
 	default:
 		d.leaveLostNetwork(svc)
@@ -118,6 +125,7 @@ func (d *decider) switchOver(svc Service) {
 	d.propose(Release{
 		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: d.nextHolder(found),
 		Reason: fmt.Sprintf("switchover to %s", found[0]),
+		Facts:  &EventFacts{What: WhatReleasedByOperator},
 	})
 }
 
@@ -153,6 +161,7 @@ func (d *decider) drainHolder(svc Service) bool {
 	return d.propose(Release{
 		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: d.nextHolder(found),
 		Reason: fmt.Sprintf("%s is drained", svc.Grant.Node),
+		Facts:  &EventFacts{What: WhatReleasedForDrain},
 	})
 }
 
@@ -170,6 +179,7 @@ func (d *decider) restartOrRelocate(svc Service) {
 			d.propose(Release{
 				Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true,
 				Reason: fmt.Sprintf("the start on %s failed", g.Node),
+				Facts:  &EventFacts{What: WhatReleasedForFailure},
 			})
 			return
 		}
@@ -180,16 +190,42 @@ func (d *decider) restartOrRelocate(svc Service) {
 			here++
 		}
 	}
+	within := restart.Window
+	// Starts that each fail after a long timeout don't fit into the window.
+	if count, since := d.s.consecutiveFailures(svc); count > here {
+		here, within = count, d.now.Sub(since).Round(time.Second)
+	}
 	if here >= restart.Failures {
 		if fresh := d.unfailedCandidates(svc); len(fresh) > 0 {
 			d.propose(Release{
 				Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true,
-				Reason: fmt.Sprintf("failed %d times on %s within %s", here, g.Node, restart.Window),
+				Reason: fmt.Sprintf("failed %d times on %s within %s", here, g.Node, within),
+				Facts:  &EventFacts{What: WhatReleasedForFailure},
 			})
 			return
 		}
 	}
 	d.propose(Restart{Service: svc.Name, Epoch: g.Epoch, Run: g.Run, Reason: fmt.Sprintf("restart in place after failure %d", here)})
+}
+
+// consecutiveFailures returns how often a service has failed under its grant since it last responded, and the time of the
+// first of these failures.
+func (s *State) consecutiveFailures(svc Service) (count int, since Time) {
+	for _, e := range slices.Backward(s.History) {
+		if e.Service != svc.Name {
+			continue
+		}
+		switch e.Kind {
+		case EventGrant, EventStarted, EventFailover, EventSwitchover:
+			return count, since
+		case EventFailed:
+			if s.countsAsFailure(e.Reason) {
+				count++
+				since = e.At
+			}
+		}
+	}
+	return count, since
 }
 
 // unfailedCandidates returns the candidates on which the service has not failed within the window.

@@ -79,18 +79,30 @@ func TestFailedServiceRestartsOrMoves(t *testing.T) {
 	granted := func(cause Cause, answered bool) step {
 		return editGrant(func(g *Grant) { g.Cause, g.Answered = cause, answered })
 	}
+	failsSlowly := func(run int, responds bool) step {
+		return func(x *situation) {
+			elapse(time.Hour)(x)
+			commit(Restart{Service: "one", Epoch: 1, Run: run - 1})(x)
+			if responds {
+				commit(Started{Service: "one", Epoch: 1, BootID: "b1", Run: run})(x)
+			}
+			commit(RunFailed{Service: "one", Epoch: 1, BootID: "b1", Run: run, Reason: "timed out"})(x)
+		}
+	}
 	backoff := func(x *situation) { editOne(func(svc *Service) { svc.NotBefore = x.s.Now.Add(time.Second) })(x) }
 	checkTexts(t, supervision, variants[string]{
 		"once":                             expect("restart in place after failure 1"),
 		"during the back-off":              expect("", backoff),
 		"too often":                        expect("failed 3 times on b", failedOn("b", "b")),
+		"slowly, but in a row":             expect("failed 3 times on b within 2h", failsSlowly(2, false), failsSlowly(3, false)),
+		"slowly, and it responded between": expect("restart in place after failure 2", failsSlowly(2, true), failsSlowly(3, false)),
 		"mostly on other nodes":            expect("restart in place after failure 1", failedOn("a", "c")),
 		"too often, and everywhere":        expect("restart in place after failure 3", failedOn("b", "b"), avoids("a", "c")),
 		"the start after a switchover":     expect("the start on b failed", granted(CauseSwitchover, false)),
 		"the same, and everywhere":         expect("restart in place", granted(CauseSwitchover, false), avoids("a", "c")),
 		"a later run after a switchover":   expect("restart in place", granted(CauseSwitchover, true)),
 		"the start after a failover":       expect("restart in place", granted(CauseFailover, false)),
-		"failures outside of the window":   expect("restart in place after failure 0", failedOn("b", "b"), elapse(time.Hour)),
+		"failures outside of the window":   expect("restart in place after failure 1", failedOn("b", "b"), elapse(time.Hour)),
 		"other nodes failed some time ago": expect("failed 3 times on b", avoids("a", "c"), elapse(time.Minute), failedOn("b", "b")),
 	}, commit(runFails))
 }

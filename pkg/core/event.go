@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Event is one entry of the replicated history. Reason is a stored format: pkg/operate/event decodes it.
+// Event is one entry of the replicated history. Programs read it with Decode of pkg/operate/event.
 type Event struct {
 	ID      uint64
 	At      Time
@@ -20,7 +20,8 @@ type Event struct {
 	Request uint64      `json:",omitempty"`
 	Fence   uint64      `json:",omitempty"`
 	Reason  string
-	Phases  *Phases `json:",omitempty"`
+	Phases  *Phases     `json:",omitempty"`
+	Facts   *EventFacts `json:",omitempty"` // nil for an event from before LevelPatience
 }
 
 // EventKind is the kind of an event.

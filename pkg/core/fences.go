@@ -57,7 +57,10 @@ func (c OrderFence) apply(n *nextState) error {
 	}
 	f.Targets = n.recordLeaseEnds(f, f.Targets)
 	n.putFence(f)
-	n.addEvent(Event{Kind: EventFence, Node: c.Node, Fence: f.ID, Request: c.Request, Reason: "fence requested: " + c.Reason})
+	n.addEvent(Event{
+		Kind: EventFence, Node: c.Node, Fence: f.ID, Request: c.Request, Reason: "fence requested: " + c.Reason,
+		Facts: &EventFacts{What: WhatFenceRequested, Detail: c.Reason},
+	})
 	return nil
 }
 
@@ -96,7 +99,10 @@ func (c AssignFence) apply(n *nextState) error {
 	f.CephWaits = c.CephWaits
 	if c.WholeNode && !f.WholeNode {
 		f.WholeNode, f.Request = true, c.Request
-		n.addEvent(Event{Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: "the fence is now for the whole node"})
+		n.addEvent(Event{
+			Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: "the fence is now for the whole node",
+			Facts: &EventFacts{What: WhatFenceExtended},
+		})
 	}
 	n.putFence(f)
 	return nil
@@ -165,6 +171,7 @@ func (c AddProof) apply(n *nextState) error {
 	n.addEvent(Event{
 		Kind: EventFence, Node: f.Node, Service: p.Service, Epoch: p.Epoch, Fence: f.ID, Proof: p.Kind,
 		Request: f.Request, Reason: fmt.Sprintf("%s: %s", p.Kind, p.Reading),
+		Facts: &EventFacts{What: WhatProofAdded, Detail: p.Reading},
 	})
 	if p.Kind.Scope() == ScopeNode {
 		if node, member := n.Nodes[f.Node]; !member || node.BootID == p.BootID { // otherwise it has booted since
@@ -264,7 +271,10 @@ func (n *nextState) markFenced(name NodeName, p Proof) {
 	node.State, node.Since = NodeFenced, n.Now
 	node.Reason = fmt.Sprintf("%s by %s: %s", p.Kind, p.By, p.Reading)
 	n.Nodes[name] = node
-	n.addEvent(Event{Kind: EventNode, Node: name, Proof: p.Kind, Reason: "fenced: " + node.Reason})
+	n.addEvent(Event{
+		Kind: EventNode, Node: name, Proof: p.Kind, Reason: "fenced: " + node.Reason,
+		Facts: &EventFacts{What: WhatNodeFenced, State: NodeFenced, Detail: node.Reason},
+	})
 }
 
 // grantsOf returns the grants of the boot, sorted by service name.
@@ -303,6 +313,7 @@ func (c EndAttempt) apply(n *nextState) error {
 		n.addEvent(Event{
 			Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request,
 			Reason: fmt.Sprintf("fence failed in attempt %d: %s", f.Attempt, c.Note),
+			Facts:  &EventFacts{What: WhatFenceFailed, Attempt: f.Attempt, Detail: c.Note},
 		})
 	}
 	return nil
@@ -329,6 +340,9 @@ func (c CloseFence) apply(n *nextState) error {
 	f.Closed = n.Now
 	f.Note = c.Reason
 	n.putFence(f)
-	n.addEvent(Event{Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: "fence closed: " + c.Reason})
+	n.addEvent(Event{
+		Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: "fence closed: " + c.Reason,
+		Facts: &EventFacts{What: WhatFenceClosed, Detail: c.Reason},
+	})
 	return nil
 }

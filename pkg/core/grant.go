@@ -55,6 +55,7 @@ func (c GrantService) apply(n *nextState) error {
 	n.addEvent(Event{
 		Kind: EventGrant, Service: c.Service, From: svc.LastGrant.Node, To: c.Node, Epoch: svc.Epoch,
 		Proof: svc.LastGrant.Proof, Reason: string(c.Cause),
+		Facts: &EventFacts{What: WhatGranted, Cause: c.Cause},
 	})
 	return nil
 }
@@ -165,11 +166,14 @@ func (n *nextState) firstStartedEvent(svc Service, e Event) Event {
 	case CauseFailover:
 		e.Kind = EventFailover
 		e.Reason = fmt.Sprintf("%s was fenced; answers on %s", svc.LastGrant.Node, g.Node)
+		e.Facts = &EventFacts{What: WhatFailoverAfterFence}
 		switch svc.LastGrant.Proof {
 		case ProofRebooted:
 			e.Reason = fmt.Sprintf("%s has rebooted; answers on %s", svc.LastGrant.Node, g.Node)
+			e.Facts = &EventFacts{What: WhatFailoverAfterReboot}
 		case "":
 			e.Reason = fmt.Sprintf("%s stopped it when its lease ended; answers on %s", svc.LastGrant.Node, g.Node)
+			e.Facts = &EventFacts{What: WhatFailoverAfterLease}
 		}
 		e.Phases.Detect = durationBetween(t.LastHeartbeat, t.FenceOrdered)
 		e.Phases.Fence = durationBetween(t.FenceOrdered, t.Proven)
@@ -179,6 +183,7 @@ func (n *nextState) firstStartedEvent(svc Service, e Event) Event {
 	case CauseSwitchover, CauseRelocate:
 		e.Kind = EventSwitchover
 		e.Reason = fmt.Sprintf("%s: answers on %s", g.Cause, g.Node)
+		e.Facts = &EventFacts{What: WhatSwitchedOver, Cause: g.Cause}
 		e.Phases.Stop = durationBetween(t.ReleaseOrdered, t.Vacated)
 		e.Phases.Decide = durationBetween(t.Vacated, t.Granted)
 		e.Phases.Storage += durationBetween(t.Granted, t.ContainerOrdered)
@@ -240,7 +245,7 @@ func (n *nextState) addFailure(svc Service, node NodeName, reason string) Servic
 	if spec == nil {
 		return svc
 	}
-	n.addEvent(Event{Kind: EventFailed, Service: svc.Name, Node: node, Epoch: svc.Epoch, Reason: reason})
+	n.addEvent(Event{Kind: EventFailed, Service: svc.Name, Node: node, Epoch: svc.Epoch, Reason: reason, Facts: failureFacts(reason)})
 	if !n.countsAsFailure(reason) {
 		return svc
 	}

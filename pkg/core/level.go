@@ -26,6 +26,7 @@ func LevelOf(c Command) int {
 			levelIf(c.RequestKind == RequestHostFence, levelHosts),
 			levelIf(c.Operation != "", levelOperations),
 			levelIf(c.Epoch != 0, levelRequestEpoch),
+			levelIf(c.Basis != RowVersion{}, levelPatience),
 		)
 	case Join:
 		if c.Configure != nil {

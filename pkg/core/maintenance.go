@@ -30,7 +30,10 @@ func (n *nextState) beginMaintenance(r Request) error {
 		// I5: a holder that missed the end of the previous period still uses that period's deadline.
 		n.Maintenance.LeaselessUntil = max(n.Maintenance.LeaselessUntil, last.LeaselessUntil)
 	}
-	n.addEvent(Event{Kind: EventMaintenance, Request: r.ID, Reason: fmt.Sprintf("on for %s, by %s", r.For, r.By)})
+	n.addEvent(Event{
+		Kind: EventMaintenance, Request: r.ID, Reason: fmt.Sprintf("on for %s, by %s", r.For, r.By),
+		Facts: &EventFacts{What: WhatMaintenanceOn, Duration: r.For, By: r.By},
+	})
 	return nil
 }
 
@@ -38,7 +41,10 @@ func (n *nextState) beginMaintenance(r Request) error {
 // until they know of the end.
 func (n *nextState) endMaintenance() {
 	n.Maintenance.On = false
-	n.addEvent(Event{Kind: EventMaintenance, Reason: "off"})
+	n.addEvent(Event{
+		Kind: EventMaintenance, Reason: "off",
+		Facts: &EventFacts{What: WhatMaintenanceOff},
+	})
 }
 
 // EndMaintenance ends maintenance mode when its time is over.

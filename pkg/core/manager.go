@@ -244,12 +244,18 @@ func (d *decider) followManager(svc Service) {
 	stage, claimed := d.claim(g.Node, svc.Name)
 	switch {
 	case svc.Stopped && g.Phase != PhaseReleasing:
-		d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseStart, Reason: "stopped by an operator"})
+		d.propose(Release{
+			Service: svc.Name, Epoch: g.Epoch, Cause: CauseStart, Reason: "stopped by an operator",
+			Facts: &EventFacts{What: WhatReleasedByOperator, RequestKind: RequestStop},
+		})
 	case d.s.clientsCutOff(svc):
 		// no run of this grant can write; the cluster manager starts the service again under
 		// another grant
 		if g.Phase != PhaseReleasing {
-			d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, Reason: "its storage clients were cut off"})
+			d.propose(Release{
+				Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, Reason: "its storage clients were cut off",
+				Facts: &EventFacts{What: WhatReleasedForFailure},
+			})
 		}
 	case claimed && stage == StageRunning && g.awaitsContainerStart():
 		d.propose(StartContainer{Service: svc.Name, Epoch: g.Epoch, Run: g.Run})
@@ -259,6 +265,7 @@ func (d *decider) followManager(svc Service) {
 		d.propose(Release{
 			Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate,
 			Reason: fmt.Sprintf("the cluster manager starts it on another node, and no container runs on %s", g.Node),
+			Facts:  &EventFacts{What: WhatReleasedForManager},
 		})
 	}
 }

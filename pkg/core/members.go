@@ -121,7 +121,10 @@ func (c Join) apply(n *nextState) error {
 		node.State, node.Reason = NodeFenced, old.Reason
 	}
 	n.Nodes[c.Node] = node
-	n.addEvent(Event{Kind: EventMember, Node: c.Node, Reason: "joined"})
+	n.addEvent(Event{
+		Kind: EventMember, Node: c.Node, Reason: "joined",
+		Facts: &EventFacts{What: WhatMemberJoined},
+	})
 	return nil
 }
 
@@ -209,7 +212,10 @@ func (c Leave) apply(n *nextState) error {
 		return err
 	}
 	delete(n.Nodes, c.Node)
-	n.addEvent(Event{Kind: EventMember, Node: c.Node, Reason: "removed"})
+	n.addEvent(Event{
+		Kind: EventMember, Node: c.Node, Reason: "removed",
+		Facts: &EventFacts{What: WhatMemberRemoved},
+	})
 	return nil
 }
 

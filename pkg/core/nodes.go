@@ -44,8 +44,15 @@ func (c SetNodeState) apply(n *nextState) error {
 	node.Since = n.Now
 	node.Reason = c.Reason
 	n.Nodes[c.Node] = node
-	n.addEvent(Event{Kind: EventNode, Node: c.Node, Reason: fmt.Sprintf("%s → %s: %s", was, c.State, c.Reason)})
+	n.addEvent(Event{Kind: EventNode, Node: c.Node, Reason: fmt.Sprintf("%s → %s: %s", was, c.State, c.Reason), Facts: c.facts(n.Now)})
 	return nil
+}
+
+func (c SetNodeState) facts(now Time) *EventFacts {
+	if c.State == NodeOnline {
+		return &EventFacts{What: WhatNodeHeard, State: c.State}
+	}
+	return &EventFacts{What: WhatNodeChanged, State: c.State, Duration: durationBetween(c.LastHeartbeat, now), Detail: c.Reason}
 }
 
 // ReasonBooted is Node.Reason after a boot. State stores this string, so it must not change.
@@ -98,7 +105,10 @@ func (c Boot) apply(n *nextState) error {
 		m.Booted = n.Now
 		m.Heard = heard
 	})
-	n.addEvent(Event{Kind: EventNode, Node: c.Node, Reason: "online: booted"})
+	n.addEvent(Event{
+		Kind: EventNode, Node: c.Node, Reason: "online: booted",
+		Facts: &EventFacts{What: WhatNodeBooted, State: NodeOnline},
+	})
 	return nil
 }
 

@@ -27,7 +27,8 @@ type AddOutage struct {
 	Node    NodeName // where the service answers again
 	Epoch   Epoch    // of the grant there
 	Reason  string
-	Phases  Phases // Detect is the time without a grant
+	Phases  Phases      // Detect is the time without a grant
+	Facts   *EventFacts `json:",omitempty"` // see ForLevel
 }
 
 // Kind implements Command.
@@ -41,7 +42,7 @@ func (c AddOutage) apply(n *nextState) error {
 		return err
 	}
 	phases := c.Phases
-	n.addEvent(Event{Kind: EventOutage, Service: c.Service, Node: c.Node, Epoch: c.Epoch, Reason: c.Reason, Phases: &phases})
+	n.addProposedEvent(Event{Kind: EventOutage, Service: c.Service, Node: c.Node, Epoch: c.Epoch, Reason: c.Reason, Phases: &phases, Facts: c.Facts})
 	return nil
 }
 
@@ -121,9 +122,10 @@ func (s *State) outage(end LeaseEnd, back Event) AddOutage {
 	if on == "" {
 		on = back.Node
 	}
+	detail := fmt.Sprintf("no leader with a quorum renewed the lease of %s, and its guard stopped %s", end.Node, end.Service)
 	return AddOutage{
 		Service: end.Service, Node: on, Epoch: back.Epoch, Phases: up,
-		Reason: fmt.Sprintf("users waited %s: no leader with a quorum renewed the lease of %s, and its guard stopped %s; answers on %s",
-			waited.Round(100*time.Millisecond), end.Node, end.Service, on),
+		Reason: fmt.Sprintf("users waited %s: %s; answers on %s", waited.Round(100*time.Millisecond), detail, on),
+		Facts:  &EventFacts{What: WhatQuorumRestored, Duration: waited, Detail: detail},
 	}
 }

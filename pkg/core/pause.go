@@ -55,6 +55,7 @@ func ReleaseUnrenewed(s State, v View, now Time, paused Target) (Release, bool) 
 	return Release{
 		Service: paused.Service, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true,
 		Reason: fmt.Sprintf("it is paused, because the leader's acknowledgements do not reach %s", g.Node),
+		Facts:  &EventFacts{What: WhatReleasedForFailure},
 	}, len(found) > 0
 }
 
@@ -75,9 +76,10 @@ func (s *State) pauseOutage(end LeaseEnd) (AddOutage, bool) {
 	if isRecorded || !s.historyReaches(end.At) || s.Spec.Service(end.Service) == nil {
 		return AddOutage{}, false
 	}
+	const detail = "no leader with a quorum renewed its lease"
 	return AddOutage{
 		Service: end.Service, Node: end.Node, Epoch: end.Epoch, Phases: Phases{Detect: end.PausedFor},
-		Reason: fmt.Sprintf("paused for %s: no leader with a quorum renewed its lease; continues on %s",
-			end.PausedFor.Round(100*time.Millisecond), end.Node),
+		Reason: fmt.Sprintf("paused for %s: %s; continues on %s", end.PausedFor.Round(100*time.Millisecond), detail, end.Node),
+		Facts:  &EventFacts{What: WhatPauseEnded, Duration: end.PausedFor, Detail: detail},
 	}, true
 }

@@ -69,7 +69,10 @@ func (c StartPowerOff) apply(n *nextState) error {
 	if n.Level >= levelContainedProof {
 		reason += ": " + n.powerOffReason(f)
 	}
-	n.addEvent(Event{Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: reason})
+	n.addEvent(Event{
+		Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: reason,
+		Facts: &EventFacts{What: WhatPowerOffOrdered, Detail: n.powerOffReason(f)},
+	})
 	return nil
 }
 

@@ -3,7 +3,6 @@ package core
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -51,7 +50,10 @@ func (c PowerOn) apply(n *nextState) error {
 	}
 	f.PowerOn = &on
 	n.putFence(f)
-	n.addEvent(Event{Kind: EventFence, Node: f.Node, Fence: f.ID, Reason: powerOnOrdered + string(c.By)})
+	n.addEvent(Event{
+		Kind: EventFence, Node: f.Node, Fence: f.ID, Reason: powerOnOrdered + string(c.By),
+		Facts: &EventFacts{What: WhatPowerOnOrdered, By: string(c.By)},
+	})
 	return nil
 }
 
@@ -202,10 +204,10 @@ func (s *State) CanPowerOn(name NodeName) bool {
 
 // PowerOnEvent returns the command that records an operator's order to power a machine on.
 func PowerOnEvent(name NodeName, by string) AddEvent {
-	return AddEvent{EventKind: EventFence, Node: name, Reason: powerOnOrdered + by}
+	return AddEvent{EventKind: EventFence, Node: name, Reason: powerOnOrdered + by, Facts: &EventFacts{What: WhatPowerOnOrdered, By: by}}
 }
 
 // isPowerOn reports whether the command is a PowerOnEvent.
 func (c AddEvent) isPowerOn() bool {
-	return c.EventKind == EventFence && strings.HasPrefix(c.Reason, powerOnOrdered)
+	return c.EventKind == EventFence && c.Facts != nil && c.Facts.What == WhatPowerOnOrdered
 }

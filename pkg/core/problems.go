@@ -14,6 +14,7 @@ type AddEvent struct {
 	Service   ServiceName
 	Node      NodeName
 	Reason    string
+	Facts     *EventFacts `json:",omitempty"` // see ForLevel
 }
 
 // Kind implements Command.
@@ -25,7 +26,7 @@ func (c AddEvent) apply(n *nextState) error {
 	if !isKnown || c.Reason == "" {
 		return fmt.Errorf("add event %q: %w", c.EventKind, ErrRefused)
 	}
-	n.addEvent(Event{Kind: c.EventKind, Service: c.Service, Node: c.Node, Reason: c.Reason})
+	n.addProposedEvent(Event{Kind: c.EventKind, Service: c.Service, Node: c.Node, Reason: c.Reason, Facts: c.Facts})
 	return nil
 }
 
@@ -69,7 +70,7 @@ func NewProblems(s State, v View, now Time) []AddEvent {
 	if !v.Settled {
 		return nil
 	}
-	current := findings{problems: map[problemKey]string{}, resolved: map[problemKey]string{}}
+	current := findings{problems: map[problemKey]finding{}, resolved: map[problemKey]finding{}}
 	current.checkBMCs(s, v)
 	for _, name := range s.ServiceNames() {
 		if g := s.Services[name].Grant; g != nil && (g.Phase == PhaseRunning || g.Phase == PhasePromoted) {
@@ -79,17 +80,17 @@ func NewProblems(s State, v View, now Time) []AddEvent {
 	}
 	histories := s.problemHistories(now)
 	var list []AddEvent
-	for key, reason := range current.problems {
+	for key, found := range current.problems {
 		// A storage problem on all nodes gets one event, not one for each node.
 		_, everywhere := current.problems[problemKey{service: key.service}]
 		covered := key.isStorageOnNode() && everywhere
 		if !histories[key].open && !covered && histories[key].mayReport(now) {
-			list = append(list, AddEvent{EventKind: EventProblem, Service: key.service, Node: key.node, Reason: reason})
+			list = append(list, found.event(EventProblem, key))
 		}
 	}
-	for key, reason := range current.resolved {
+	for key, found := range current.resolved {
 		if histories[key].open && histories[key].mayReport(now) {
-			list = append(list, AddEvent{EventKind: EventResolved, Service: key.service, Node: key.node, Reason: reason})
+			list = append(list, found.event(EventResolved, key))
 		}
 	}
 	slices.SortFunc(list, func(a, b AddEvent) int {
@@ -126,9 +127,22 @@ func (s *State) problemHistories(now Time) map[problemKey]problemHistory {
 	return histories
 }
 
-// findings are the results of the current checks, as reasons for events. A check that no node could make is in
+// findings are the results of the current checks, as events. A check that no node could make is in
 // neither map.
-type findings struct{ problems, resolved map[problemKey]string }
+type findings struct{ problems, resolved map[problemKey]finding }
+
+// finding is the result of one check. Its reason consists of the text and the detail.
+type finding struct {
+	what         What
+	text, detail string
+}
+
+func (f finding) event(kind EventKind, key problemKey) AddEvent {
+	return AddEvent{
+		EventKind: kind, Service: key.service, Node: key.node, Reason: f.text + f.detail,
+		Facts: &EventFacts{What: f.what, Detail: f.detail},
+	}
+}
 
 // checkBMCs records for each machine with a BMC whether another node can use that BMC.
 func (f findings) checkBMCs(s State, v View) {
@@ -139,9 +153,9 @@ func (f findings) checkBMCs(s State, v View) {
 		at := problemKey{node: node.Name}
 		switch problem, tried := s.BMCProblem(v, node.Name); {
 		case problem != "" && tried:
-			f.problems[at] = "its BMC can't be used to fence it: " + problem
+			f.problems[at] = finding{what: WhatBMCUnusable, text: "its BMC can't be used to fence it: ", detail: problem}
 		case tried:
-			f.resolved[at] = "its BMC can be used again"
+			f.resolved[at] = finding{what: WhatBMCUsable, text: "its BMC can be used again"}
 		}
 	}
 }
@@ -162,18 +176,18 @@ func (f findings) checkStorage(s State, v View, service ServiceName, now Time) {
 		}
 		reporting++
 		if at := (problemKey{service: service, node: name}); ready.OK {
-			f.resolved[at] = "could take it again"
+			f.resolved[at] = finding{what: WhatStorageUsable, text: "could take it again"}
 		} else {
-			f.problems[at] = "could not take it now: " + ready.Reason
+			f.problems[at] = finding{what: WhatStorageUnusable, text: "could not take it now: ", detail: ready.Reason}
 			reasons = append(reasons, ready.Reason)
 		}
 	}
 	switch all := (problemKey{service: service}); {
 	case reporting > len(reasons):
-		f.resolved[all] = "it could be taken over again"
+		f.resolved[all] = finding{what: WhatStorageUsable, text: "it could be taken over again"}
 	case reporting > 1:
 		slices.Sort(reasons)
-		f.problems[all] = "no node could take it now: " + strings.Join(slices.Compact(reasons), "; ")
+		f.problems[all] = finding{what: WhatStorageUnusable, text: "no node could take it now: ", detail: strings.Join(slices.Compact(reasons), "; ")}
 	}
 }
 
@@ -197,9 +211,9 @@ func (f findings) checkNetwork(s State, v View, service ServiceName) {
 		switch u := v.UplinkOf(name, service); {
 		case u.For == 0: // not known
 		case u.Problem == "":
-			f.resolved[at] = networkBack
+			f.resolved[at] = finding{what: WhatNetworkRestored, text: networkBack}
 		case s.Services[service].Grant.Node == name:
-			f.problems[at] = networkLost + u.Problem
+			f.problems[at] = finding{what: WhatNetworkLost, text: networkLost, detail: u.Problem}
 		}
 	}
 }

@@ -176,6 +176,7 @@ func (d *decider) storeRefutation(name NodeName) {
 	// A machine that is switched on again and boots needs no event.
 	if evidence == RefutedByHeartbeat && d.v.Nodes[name].isOnlineWith(proof.BootID) {
 		c.EventKind, c.Node = EventFence, name
+		c.Facts = &EventFacts{What: WhatProofRefuted}
 		c.Reason = fmt.Sprintf("the proof %s was wrong, because the node still sends heartbeats. Check its BMC, then reboot the node",
 			proof.Kind)
 	}

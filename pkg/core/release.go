@@ -15,7 +15,8 @@ type Release struct {
 	AvoidNode bool // avoid this node for one restart window
 	// To is the node that should get the service next. The event shows it. It is empty below level
 	// 8, and if no node was chosen.
-	To NodeName `json:",omitempty"`
+	To    NodeName    `json:",omitempty"`
+	Facts *EventFacts `json:",omitempty"` // see ForLevel
 }
 
 // Kind implements Command.
@@ -41,7 +42,7 @@ func (c Release) apply(n *nextState) error {
 		svc = svc.avoidNode(g.Node, n.Now.Add(spec.Restart.Window))
 	}
 	n.putService(svc)
-	n.addEvent(Event{Kind: EventRelease, Service: c.Service, Node: g.Node, Epoch: c.Epoch, Reason: c.Reason})
+	n.addProposedEvent(Event{Kind: EventRelease, Service: c.Service, Node: g.Node, Epoch: c.Epoch, Reason: c.Reason, Facts: c.Facts})
 	return nil
 }
 

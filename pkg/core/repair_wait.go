@@ -140,6 +140,7 @@ func (d *decider) superviseRepair(svc Service) bool {
 	return d.propose(Release{
 		Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true, To: d.nextHolder(found),
 		Reason: fmt.Sprintf("the start on %s failed", g.Node),
+		Facts:  &EventFacts{What: WhatReleasedForFailure},
 	})
 }
 

@@ -17,7 +17,19 @@ type AddRequest struct {
 	Operation string `json:",omitempty"`
 	// Epoch refuses the request if the service has had another grant since. It is 0 below level 15.
 	Epoch Epoch `json:",omitempty"`
+	// Basis refuses the request of a plan if the plan has advanced since. It is empty below level 20.
+	Basis RowVersion `json:",omitzero"`
 }
+
+// RowVersion identifies the value of a row on which a decision was based.
+type RowVersion struct {
+	Table   TableName
+	Key     string
+	Version uint64
+}
+
+// IsCurrent reports whether the row still has that value. It returns true for the zero RowVersion.
+func (s *State) IsCurrent(r RowVersion) bool { return s.Tables[r.Table][r.Key].Version == r.Version }
 
 // Kind implements Command.
 func (AddRequest) Kind() string { return "AddRequest" }
@@ -26,6 +38,9 @@ func (c AddRequest) apply(n *nextState) error {
 	if LevelOf(c) > n.Level {
 		// a leader of an older version commits a kind that it does not know, and its version refuses it
 		return ErrLevel
+	}
+	if !n.IsCurrent(c.Basis) {
+		return fmt.Errorf("the plan that made this request has changed meanwhile: %w", ErrRefused)
 	}
 	r := Request{
 		ID: n.newID(), Kind: c.RequestKind, Service: c.Service, Node: c.Node, By: c.By, At: n.Now, For: c.For,
@@ -49,6 +64,7 @@ func (c AddRequest) apply(n *nextState) error {
 	n.addEvent(Event{
 		Kind: EventRequest, Service: c.Service, Node: c.Node, Request: r.ID,
 		Reason: fmt.Sprintf("%s requested by %s", c.RequestKind, c.By),
+		Facts:  &EventFacts{What: WhatRequestMade, RequestKind: c.RequestKind, By: c.By},
 	})
 	answer, err := n.beginRequest(r)
 	if err != nil {
@@ -322,6 +338,7 @@ func (n *nextState) closeRequest(r Request, state RequestState, answer string) R
 	n.addEvent(Event{
 		Kind: EventRequest, Service: r.Service, Node: r.Node, Request: r.ID,
 		Reason: fmt.Sprintf("%s %s: %s", r.Kind, state, answer),
+		Facts:  &EventFacts{What: WhatRequestAnswered, RequestKind: r.Kind, RequestState: state, Detail: answer},
 	})
 	return r
 }

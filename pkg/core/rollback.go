@@ -136,6 +136,7 @@ func (d *decider) releaseForRollback(svc Service) {
 	d.propose(Release{
 		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseStart, To: svc.Grant.Node,
 		Reason: "its volume is rolled back",
+		Facts:  &EventFacts{What: WhatReleasedByOperator},
 	})
 }
 

@@ -107,11 +107,12 @@ type SetRow struct {
 	Cursor  *Cursor     `json:",omitempty"`
 
 	// An event that is added to the history in the same step. Without a kind there is none.
-	EventKind EventKind `json:",omitempty"`
-	Reason    string    `json:",omitempty"`
-	Node      NodeName  `json:",omitempty"`
-	Proof     ProofKind `json:",omitempty"`
-	Phases    *Phases   `json:",omitempty"`
+	EventKind EventKind   `json:",omitempty"`
+	Reason    string      `json:",omitempty"`
+	Node      NodeName    `json:",omitempty"`
+	Proof     ProofKind   `json:",omitempty"`
+	Phases    *Phases     `json:",omitempty"`
+	Facts     *EventFacts `json:",omitempty"` // see ForLevel
 }
 
 // Kind implements Command.
@@ -144,7 +145,7 @@ func (c SetRow) apply(n *nextState) error {
 		})
 	}
 	if c.EventKind != "" {
-		n.addEvent(Event{Kind: c.EventKind, Service: c.Service, Node: c.Node, Proof: c.Proof, Reason: c.Reason, Phases: c.Phases})
+		n.addProposedEvent(Event{Kind: c.EventKind, Service: c.Service, Node: c.Node, Proof: c.Proof, Reason: c.Reason, Phases: c.Phases, Facts: c.Facts})
 	}
 	return nil
 }

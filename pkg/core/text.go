@@ -3,7 +3,7 @@ package core
 import "strings"
 
 // MaxText is the maximum length of a text for operators in a command, in bytes. State keeps up to
-// 512 events. With texts of this length they take less than 8 MiB, even if each byte is escaped.
+// 512 events. With texts of this length they fit into a snapshot, even if each byte is escaped.
 const MaxText = 2 << 10
 
 // Truncate returns text unchanged if it has at most the given number of bytes. Otherwise it cuts text at a character

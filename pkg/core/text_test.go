@@ -15,7 +15,7 @@ func TestTruncateTexts(t *testing.T) {
 		"IssueToken.ID", "IssueToken.Hash", "Join.Incarnation", "Join.TokenID", "Join.TokenHash", "CommitClient.Address", "AddRequest.Token",
 		"AddRequest.Operation", "BeginOperation.Token", "BeginOperation.Within", "RenewOperation.Token", "EndOperation.Token",
 		"AddWebToken.Name", "AddWebToken.Hash", "RevokeWebToken.Name", "NoteDelivery.Target",
-		"AddWebToken.Role", "SetRow.Key", "SetRow.Value",
+		"AddWebToken.Role", "SetRow.Key", "SetRow.Value", "AddRequest.Basis.Key",
 	}
 	long := strings.Repeat("ä", MaxText)
 	seen := 0

@@ -124,6 +124,7 @@ func (d *decider) leaveLostNetwork(svc Service) (moves bool) {
 	return d.propose(Release{
 		Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, To: d.nextHolder(found),
 		Reason: d.networkReason(svc, g.Node, found[0]),
+		Facts:  &EventFacts{What: WhatReleasedForNetwork},
 	})
 }
 

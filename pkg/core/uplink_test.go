@@ -1,7 +1,7 @@
 package core
 
 import (
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -172,7 +172,7 @@ func TestNetworkInHistory(t *testing.T) {
 		t.Helper()
 		s.Now = s.Now.Add(time.Minute)
 		got := NewProblems(s, connections(s, cut, b, connected), s.Now)
-		if !slices.Equal(got, want) {
+		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("%+v, want %+v", got, want)
 		}
 		for _, c := range got {
@@ -181,6 +181,8 @@ func TestNetworkInHistory(t *testing.T) {
 	}
 	lost := AddEvent{EventKind: EventProblem, Service: "one", Node: "b", Reason: "its network is lost there: eno1 has no carrier"}
 	back := AddEvent{EventKind: EventResolved, Service: "one", Node: "b", Reason: "its network is back there"}
+	lost.Facts = &EventFacts{What: WhatNetworkLost, Detail: "eno1 has no carrier"}
+	back.Facts = &EventFacts{What: WhatNetworkRestored}
 	add(connected)
 	add(cut, lost)
 	add(cut)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // What State has about the restart of virtual machines. A front-end's next holder continues with it.
@@ -312,25 +313,40 @@ func sentence(machine core.NodeName, parts []part) string {
 	return strings.Join(texts, ", ")
 }
 
-// Reason returns the text of an event. It is a stored format, in which a second sentence means that VMs
-// are still down: see event.VMsStillDown.
+// Reason returns the text of an event. Older versions take a second sentence to mean that VMs are still down.
 func (l Loss) Reason(machine core.NodeName) string {
-	text := l.Summary(machine)
-	switch {
-	case text == "" && l.Obstacle == "":
-		return fmt.Sprintf("no VM of %s waits for a restart any more", machine)
-	case l.Obstacle != "":
-		text = cmp.Or(text, fmt.Sprintf("%s is not back in use in OpenNebula", machine))
-		text += ". " + l.Obstacle
-		if l.Advice != "" {
-			text += ". " + l.Advice
-		}
-	case len(l.AllWaits()) > 0:
-		text += ". " + l.AllWaits()[0].Text()
-	case len(l.DownVMs()) > 0:
-		text += ". " + l.notStartedYet()
+	facts := l.Facts(machine)
+	text := facts.Summary
+	if facts.Detail != "" {
+		text += ". " + facts.Detail
 	}
 	return core.Truncate(text, core.MaxText)
+}
+
+// Facts returns the facts of an event about the loss.
+func (l Loss) Facts(machine core.NodeName) *core.EventFacts {
+	summary, whyDown := l.Summary(machine), ""
+	switch {
+	case summary == "" && l.Obstacle == "":
+		summary = fmt.Sprintf("no VM of %s waits for a restart any more", machine)
+	case l.Obstacle != "":
+		summary = cmp.Or(summary, fmt.Sprintf("%s is not back in use in OpenNebula", machine))
+		whyDown = l.Obstacle
+		if l.Advice != "" {
+			whyDown += ". " + l.Advice
+		}
+	case len(l.AllWaits()) > 0:
+		whyDown = l.AllWaits()[0].Text()
+	case len(l.DownVMs()) > 0:
+		whyDown = l.notStartedYet()
+	}
+	facts := event.VMsRunAgain.Facts()
+	if whyDown != "" {
+		facts = event.VMsStillDown.Facts()
+	}
+	facts.Summary, facts.Detail = summary, whyDown
+	facts.Running, _ = l.Counts()
+	return facts
 }
 
 func (l Loss) notStartedYet() string {

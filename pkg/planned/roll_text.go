@@ -8,6 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/internal/shell"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // This file contains the phrases about a roll that the history, the status and the commands share.
@@ -72,6 +73,15 @@ func (r Roll) Progress() string {
 	}
 	headline, detail := r.progress()
 	return headline + ": " + detail
+}
+
+// HaltEvent returns the event about a roll that has just halted.
+func (r Roll) HaltEvent() core.Event {
+	headline, detail := r.progress()
+	if r.Stopping != "" {
+		return event.New(event.RollStopOrdered, headline, detail)
+	}
+	return event.New(event.RollHalted, headline, detail)
 }
 
 // progress describes the progress of an active roll, and what it does or waits for.

@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
@@ -112,9 +113,15 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, request Dri
 		answer.Left = left.Error()
 		outcome += "; the restored volume is not removed: " + answer.Left
 	}
+	facts := event.RestoreDrillPassed.Facts()
+	if err != nil || result.Failure != "" {
+		facts = event.RestoreDrillFailed.Facts()
+	}
+	facts.By = by
 	s.AddEvent(daemon, core.AddEvent{
 		EventKind: core.EventVolume, Service: request.Service, Node: s.Node,
 		Reason: fmt.Sprintf("%s from %s, requested by %s: %s", core.RestoreDrill, from, by, outcome),
+		Facts:  facts,
 	})
 	return answer, s.drillError(err, left)
 }

@@ -200,6 +200,7 @@ func (c *checks) step(was core.State, e core.Entry, is core.State) {
 	if i := slices.IndexFunc(c.w.nodes, func(n *node) bool { return n.older }); i >= 0 && core.LevelOf(e.Command) > 0 {
 		c.breaks("%s halts: its version is older than %s %+v", c.w.nodes[i].name, e.Kind(), e.Command)
 	}
+	c.eventFacts(was, is)
 	c.leasesOver(is)
 	switch v := e.Command.(type) {
 	case core.Vacated:

@@ -209,6 +209,7 @@ func (d *daemon) propose(p *process, c core.Command, bound time.Duration) core.O
 
 // proposeIn has c committed, like replica.Propose: it looks for a leader until the span ends.
 func (d *daemon) proposeIn(p *process, s *span, c core.Command) (core.Outcome, error) {
+	c = core.ForLevel(c, d.state().Level)
 	for s.Err() == nil {
 		l := d.hint
 		if l == nil || l.daemon == nil || l != d.n && !p.w.net.connected(d.n, l) {

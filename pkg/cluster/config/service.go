@@ -99,7 +99,7 @@ func nodeNames(texts []string) []core.NodeName {
 var restartSettings = settingTable[core.RestartSpec]{name: "service.restart", diffPrefix: "restart: ", settings: []setting[core.RestartSpec]{
 	{
 		key: "failures", kind: kindNumber, example: "5",
-		about:  "Failures within `window` after which the service moves to another node",
+		about:  "Failures in a row, or within `window`, after which the service moves to another node",
 		value:  func(r core.RestartSpec) any { return r.Failures },
 		effect: summarized,
 	},

@@ -22,7 +22,7 @@ var shareSettings = settingTable[core.ShareSpec]{name: "service.share", settings
 	},
 	{
 		key: "source", kind: kindString, byDefault: isRequired, example: `"nas:/export/one"`,
-		about:  "What must be mounted there, as `findmnt` lists it",
+		about:  "What must be mounted there, as `findmnt` lists it. Of a list of CephFS monitors, one has to match",
 		value:  func(s core.ShareSpec) any { return s.Source },
 		effect: EffectNextStart, consequence: "the nodes check it at once",
 	},

@@ -18,7 +18,7 @@ const (
 // problems tracks the problems that are not in the history yet.
 type problems struct {
 	lastCheck time.Time
-	since     map[core.AddEvent]time.Time // the keys have no reason: it may change meanwhile
+	since     map[core.AddEvent]time.Time // the keys have no reason and no facts, because those may change meanwhile
 }
 
 // record adds problems that last, and outages that are over, to the history.
@@ -45,7 +45,7 @@ func (p *problems) lasting(present []core.AddEvent, now time.Time) []core.AddEve
 	var lasting []core.AddEvent
 	for _, c := range present {
 		key := c
-		key.Reason = ""
+		key.Reason, key.Facts = "", nil
 		began, known := was[key]
 		if !known {
 			began = now

@@ -142,3 +142,32 @@ func entryFormats(t *testing.T, dataDir string) (formats []byte) {
 	}
 	return formats
 }
+
+// Older members halt at the facts of an event, in an entry and in a snapshot.
+func TestFactsAreStoredOnlyFromTheirLevel(t *testing.T) {
+	run(t, 3, func(t *testing.T, c *cluster) {
+		leader := c.leader()
+		var entry []byte
+		leader.opts.CheckOnLeader = func(c core.Command) (err error) {
+			entry, err = wire.EncodeCommand(c)
+			return err
+		}
+		problem := core.AddEvent{EventKind: core.EventProblem, Reason: "any", Facts: &core.EventFacts{What: core.WhatBMCUnusable}}
+		for _, level := range []int{core.LevelPatience - 1, core.LevelPatience} {
+			for _, command := range []core.Command{core.Finalize{Level: level}, problem} {
+				if outcome, err := leader.Propose(t.Context(), command); outcome != core.Done {
+					t.Fatal(err)
+				}
+			}
+			snapshot, err := wire.EncodeSnapshot(leader.State())
+			if err != nil {
+				t.Fatal(err)
+			}
+			for name, stored := range map[string][]byte{"entry": entry, "snapshot": snapshot} {
+				if got, want := bytes.Contains(stored, []byte(`"Facts"`)), level == core.LevelPatience; got != want {
+					t.Errorf("level %d: the %s contains facts: %t, want %t", level, name, got, want)
+				}
+			}
+		}
+	})
+}

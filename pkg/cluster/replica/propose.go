@@ -37,7 +37,7 @@ const (
 //
 // Unknown: it may still be applied. The error wraps ErrUnknown.
 func (r *Replica) Propose(ctx context.Context, c core.Command) (core.Outcome, error) {
-	c = core.TruncateTexts(c)
+	c = core.ForLevel(core.TruncateTexts(c), r.State().Level)
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, proposeTimeout)

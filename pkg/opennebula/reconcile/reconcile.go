@@ -12,6 +12,7 @@ package reconcile
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -160,26 +161,34 @@ func Events(orders []Finding, service core.ServiceName, holder core.NodeName, by
 	}
 	var all []core.AddEvent
 	for _, k := range kinds {
-		group := groups[k]
-		subject, command := "host "+k.host+" was", group[0].Command
-		if group[0].VM != opennebula.NoVM {
-			var names []string
-			for i, f := range group {
-				names = append(names, f.Name)
-				if i > 0 {
-					command += fmt.Sprintf(",%d", f.VM) // as onevm takes them
-				}
-			}
-			subject = fmt.Sprintf("VM %s on %s was", names[0], k.host)
-			if len(names) > 1 {
-				subject = fmt.Sprintf("VMs %s on %s were", strings.Join(names, ", "), k.host)
-			}
+		for group := range slices.Chunk(groups[k], core.MaxEventVMs) {
+			reason, facts := describeOrders(group)
+			all = append(all, core.AddEvent{EventKind: core.EventRepair, Service: service, Node: holder, Reason: reason + "; requested by " + by, Facts: facts})
 		}
-		all = append(all, core.AddEvent{
-			EventKind: core.EventRepair, Service: service, Node: holder, Reason: fmt.Sprintf("%s: %s %s; requested by %s", command, subject, k.state, by),
-		})
 	}
 	return all
+}
+
+// describeOrders returns the reason and the facts of the event about orders that differ only in their VMs.
+func describeOrders(group []Finding) (string, *core.EventFacts) {
+	first := group[0]
+	facts := event.RepairOrdered.Facts()
+	if first.VM == opennebula.NoVM {
+		facts.Command = first.Command
+		return fmt.Sprintf("%s: host %s was %s", first.Command, first.Host, first.State), facts
+	}
+	facts.Command = strings.TrimSuffix(first.Command, " "+strconv.Itoa(first.VM))
+	var ids, names []string
+	for _, f := range group {
+		facts.VMs = append(facts.VMs, f.VM)
+		ids = append(ids, strconv.Itoa(f.VM))
+		names = append(names, f.Name)
+	}
+	subject := fmt.Sprintf("VM %s on %s was", first.Name, first.Host)
+	if len(group) > 1 {
+		subject = fmt.Sprintf("VMs %s on %s were", strings.Join(names, ", "), first.Host)
+	}
+	return fmt.Sprintf("%s %s: %s %s", facts.Command, strings.Join(ids, ","), subject, first.State), facts
 }
 
 // Ordered returns when keepone last ran a command, or the zero time.

@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // This file finds the lost machines, and stores their rows.
@@ -246,11 +247,13 @@ func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error
 		c.EventKind = core.EventGuests
 		c.Node = name
 		c.Reason = fmt.Sprintf("%s is heard again without a reboot, and its VMs were not touched", name)
+		c.Facts = event.VMsUntouched.Facts()
 	case isDue:
 		c.EventKind = core.EventGuests
 		c.Node = name
 		c.Proof = l.Proof
 		c.Reason = l.row().Reason(name)
+		c.Facts = l.row().Facts(name)
 		c.Phases = l.Times.Phases()
 	}
 	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)

@@ -1,11 +1,5 @@
 package event
 
-// This file is the only one outside pkg/core that reads the reason of an event.
-//
-// A reason is a stored format, although it reads like a sentence. Existing histories contain the forms below,
-// and members of older versions write and read them. So a writer must not reword a form. If it has to, add
-// the new form here and move the old one to retiredForms.
-
 import (
 	"slices"
 	"strconv"
@@ -14,6 +8,9 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
+
+// This file reads the events that have no facts, because a cluster below core.LevelPatience has stored them. It gains no
+// new forms. A writer must keep the wording of a form for as long as it can run in such a cluster.
 
 // form is one shape of a stored reason. Its pattern consists of literal text and fields in braces, and must
 // match the whole reason. A field extends to the first occurrence of the literal text that follows it, and the last
@@ -202,8 +199,8 @@ var retiredForms = map[core.EventKind][]form{
 // silencePattern is the Detail of NodeChanged if the node has stopped sending heartbeats.
 const silencePattern = "silent for {duration} on every link{text}"
 
-// Decode returns the event with the facts in its reason. What is Unknown if no form matches.
-func Decode(e core.Event) Record {
+// decodeReason returns the event with the facts in its reason. What is Unknown if no form matches.
+func decodeReason(e core.Event) Record {
 	for _, candidates := range [...][]form{retiredForms[e.Kind], forms[e.Kind]} {
 		for _, f := range candidates {
 			r := Record{Event: e, What: f.what, Summary: e.Reason}
@@ -214,15 +211,6 @@ func Decode(e core.Event) Record {
 		}
 	}
 	return Record{Event: e, What: Unknown, Summary: e.Reason}
-}
-
-// DecodeAll decodes each event of a history.
-func DecodeAll(history []core.Event) []Record {
-	records := make([]Record, len(history))
-	for i, e := range history {
-		records[i] = Decode(e)
-	}
-	return records
 }
 
 // match reports whether the whole text matches the pattern, and stores the values of the fields in r.
@@ -320,13 +308,6 @@ func (r *Record) setField(field, value string) bool {
 
 func isWord(text string) bool { return text != "" && !strings.Contains(text, " ") }
 
-func (r *Record) setBy(by string) {
-	r.Drill = IsDrill(by)
-	r.By = strings.TrimSuffix(by, core.DrillSuffix)
-	r.ByPerson = IsPerson(r.By)
-	r.Plan = PlanOf(r.By)
-}
-
 // addImpliedFacts sets the facts that follow from the form, and that no field contains.
 func (r *Record) addImpliedFacts() {
 	switch r.What {
@@ -350,30 +331,9 @@ func (r *Record) addImpliedFacts() {
 	}
 }
 
-// RanCommand reports whether the event records that keepone ran a repair command, such as "onevm resume 7". One
-// event stands for several commands if they differ only in the VM: "onevm resume 7,9".
-func (r Record) RanCommand(command string) bool {
-	if r.What != RepairOrdered {
-		return false
-	}
+// reasonNamesCommand is RanCommand for an event without facts, which lists its VMs as in "onevm resume 7,9".
+func (r Record) reasonNamesCommand(command string) bool {
 	lastArgument := strings.LastIndex(command, " ") + 1
 	targets, hasSameVerb := strings.CutPrefix(r.command, command[:lastArgument])
 	return hasSameVerb && slices.Contains(strings.Split(targets, ","), command[lastArgument:])
 }
-
-// The functions below read the author of a request, which is stored in reasons and in core.Request.By.
-
-// Person returns the name in "anna (web page) on n2".
-func Person(by string) string {
-	name, _, _ := strings.Cut(strings.TrimSuffix(by, core.DrillSuffix), " on ")
-	return strings.TrimSuffix(name, " (web page)")
-}
-
-// IsPerson reports whether a person made a request. Pacemaker's requests are by "fence_keepone (root on n2)".
-func IsPerson(by string) bool {
-	program, _, _ := strings.Cut(by, " (")
-	return by != "" && program != core.FenceAgent
-}
-
-// IsDrill reports whether a request was made as a drill.
-func IsDrill(by string) bool { return strings.HasSuffix(by, core.DrillSuffix) }

@@ -1,7 +1,7 @@
 // Package event decodes the events of the history and describes them, for the command line, the progress of
 // requests, the web page and notifications.
 //
-// The reason of an event is a stored format. Decode turns it into a Record with typed facts, and programs
+// Decode turns an event into a Record with typed facts, and programs
 // decide by these facts. The sentences for people are made from a Record, and may be reworded.
 package event
 

@@ -6,7 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Record is an event together with the facts that are encoded in its reason. Decode returns it.
+// Record is an event together with its facts. Decode returns it.
 //
 // Reason, Summary, Detail and By are texts for people. They may be displayed, or compared with each other
 // as a whole, but must not be searched for words.
@@ -29,7 +29,7 @@ type Record struct {
 	// waited for a quorum.
 	Duration time.Duration
 
-	Summary string // the reason without Detail; the whole reason if that can't be divided
+	Summary string // a headline, or else the whole reason
 	Detail  string // free text, such as an error of another program
 
 	command string // see RanCommand
@@ -43,65 +43,65 @@ const (
 	// Unknown means that this version does not understand the reason. Only Summary is set.
 	Unknown What = ""
 	// FreeText means that the kind of the event says what happened. The whole reason is in Detail.
-	FreeText What = "free-text"
+	FreeText = What(core.WhatFreeText)
 )
 
 // Values for events about nodes and fences.
 const (
-	NodeBooted  What = "node-booted"
-	NodeHeard   What = "node-heard" // its heartbeats arrive again, without a reboot
-	NodeChanged What = "node-changed"
-	NodeFenced  What = "node-fenced"
+	NodeBooted  = What(core.WhatNodeBooted)
+	NodeHeard   = What(core.WhatNodeHeard) // its heartbeats arrive again, without a reboot
+	NodeChanged = What(core.WhatNodeChanged)
+	NodeFenced  = What(core.WhatNodeFenced)
 
-	MemberJoined  What = "member-joined"
-	MemberRemoved What = "member-removed"
+	MemberJoined  = What(core.WhatMemberJoined)
+	MemberRemoved = What(core.WhatMemberRemoved)
 
-	FenceRequested  What = "fence-requested"
-	FenceExtended   What = "fence-extended" // to the whole node
-	FenceFailed     What = "fence-failed"   // one attempt
-	FenceClosed     What = "fence-closed"   // without a proof
-	PowerOffOrdered What = "power-off-ordered"
-	PowerOnOrdered  What = "power-on-ordered"
-	ProofAdded      What = "proof-added"
-	ProofRefuted    What = "proof-refuted"
+	FenceRequested  = What(core.WhatFenceRequested)
+	FenceExtended   = What(core.WhatFenceExtended) // to the whole node
+	FenceFailed     = What(core.WhatFenceFailed)   // one attempt
+	FenceClosed     = What(core.WhatFenceClosed)   // without a proof
+	PowerOffOrdered = What(core.WhatPowerOffOrdered)
+	PowerOnOrdered  = What(core.WhatPowerOnOrdered)
+	ProofAdded      = What(core.WhatProofAdded)
+	ProofRefuted    = What(core.WhatProofRefuted)
 )
 
 // Values for events about the run of a service.
 const (
-	Granted    What = "granted"
-	LeaseEnded What = "lease-ended" // the guard has stopped the service
+	Granted    = What(core.WhatGranted)
+	LeaseEnded = What(core.WhatLeaseEnded) // the guard has stopped the service
 	// StoppedForShutdown is stored as a failure, but is part of an orderly shutdown or reboot of the holder.
-	StoppedForShutdown What = "stopped-for-shutdown"
+	StoppedForShutdown = What(core.WhatStoppedForShutdown)
 
-	ReleasedByOperator  What = "released-by-operator" // for a stop, a switchover or a rollback
-	ReleasedForDrain    What = "released-for-drain"
-	ReleasedForManager  What = "released-for-manager" // Pacemaker starts the service elsewhere
-	ReleasedForFailure  What = "released-for-failure"
-	ReleasedForNetwork  What = "released-for-network"
-	SwitchedOver        What = "switched-over"
-	FailoverAfterFence  What = "failover-after-fence"
-	FailoverAfterReboot What = "failover-after-reboot"
-	FailoverAfterLease  What = "failover-after-lease" // the last holder had stopped the service by itself
-	QuorumRestored      What = "quorum-restored"
-	PauseEnded          What = "pause-ended" // the same run continues
+	ReleasedByOperator  = What(core.WhatReleasedByOperator) // for a stop, a switchover or a rollback
+	ReleasedForDrain    = What(core.WhatReleasedForDrain)
+	ReleasedForManager  = What(core.WhatReleasedForManager) // Pacemaker starts the service elsewhere
+	ReleasedForFailure  = What(core.WhatReleasedForFailure)
+	ReleasedForNetwork  = What(core.WhatReleasedForNetwork)
+	SwitchedOver        = What(core.WhatSwitchedOver)
+	FailoverAfterFence  = What(core.WhatFailoverAfterFence)
+	FailoverAfterReboot = What(core.WhatFailoverAfterReboot)
+	FailoverAfterLease  = What(core.WhatFailoverAfterLease) // the last holder had stopped the service by itself
+	QuorumRestored      = What(core.WhatQuorumRestored)
+	PauseEnded          = What(core.WhatPauseEnded) // the same run continues
 )
 
 // Values for requests and maintenance mode.
 const (
-	RequestMade     What = "request-made"
-	RequestAnswered What = "request-answered"
-	MaintenanceOn   What = "maintenance-on"
-	MaintenanceOff  What = "maintenance-off"
+	RequestMade     = What(core.WhatRequestMade)
+	RequestAnswered = What(core.WhatRequestAnswered)
+	MaintenanceOn   = What(core.WhatMaintenanceOn)
+	MaintenanceOff  = What(core.WhatMaintenanceOff)
 )
 
 // Values for problems that would affect the next failover, and for jobs on a volume.
 const (
-	BMCUnusable     What = "bmc-unusable"
-	BMCUsable       What = "bmc-usable"
-	StorageUnusable What = "storage-unusable" // on Node, or on every node if Node is empty
-	StorageUsable   What = "storage-usable"
-	NetworkLost     What = "network-lost"
-	NetworkRestored What = "network-restored"
+	BMCUnusable     = What(core.WhatBMCUnusable)
+	BMCUsable       = What(core.WhatBMCUsable)
+	StorageUnusable = What(core.WhatStorageUnusable) // on Node, or on every node if Node is empty
+	StorageUsable   = What(core.WhatStorageUsable)
+	NetworkLost     = What(core.WhatNetworkLost)
+	NetworkRestored = What(core.WhatNetworkRestored)
 
 	BackupFailed       What = "backup-failed"
 	BackupWorks        What = "backup-works"

@@ -98,7 +98,7 @@ func productStrings(t *testing.T) string {
 // writtenInParts lists, by pattern, the string literals of the writers that assemble a reason from several parts.
 var writtenInParts = map[string][]string{
 	"stopped: this node shuts down":                            {"stopped: ", "this node shuts down"},
-	"{command}: {detail}":                                      {"%s: %s %s; requested by %s"},
+	"{command}: {detail}":                                      {"%s: host %s was %s", "%s %s: %s %s"},
 	"restore drill from {text}":                                {"restore drill", "%s from %s, requested by %s: %s"},
 	"restore drill from {text}, requested by {user}: {detail}": {"%s from %s, requested by %s: %s"},
 	"restore drill from {text}, requested by {user}: passed with the backup of {time}": {"passed with the backup of "},
@@ -133,29 +133,5 @@ func TestEachFormHasAWriter(t *testing.T) {
 				}
 			}
 		}
-	}
-}
-
-func TestEachKindHasForms(t *testing.T) {
-	files, err := filepath.Glob("../../core/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	declaration := regexp.MustCompile(`\bEventKind = "(.+?)"`)
-	found := 0
-	for _, file := range files {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, match := range declaration.FindAllSubmatch(source, -1) {
-			found++
-			if forms[core.EventKind(match[1])] == nil {
-				t.Errorf("the kind %s has no form", match[1])
-			}
-		}
-	}
-	if found != len(forms) {
-		t.Errorf("pkg/core declares %d kinds, and %d have forms", found, len(forms))
 	}
 }

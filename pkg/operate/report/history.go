@@ -60,7 +60,7 @@ func (e Event) Tone() event.Tone {
 	if e.isBeforeFirstRun && e.Stored.Kind == core.EventBlocked {
 		return event.Neutral
 	}
-	if e.Stored.Kind == core.EventFailed && isShutdown(e.Stored.Reason) {
+	if e.Stored.Kind == core.EventFailed && event.Decode(e.Stored).What == event.StoppedForShutdown {
 		return event.Neutral
 	}
 	return event.ToneOf(e.Stored.Kind)

@@ -155,14 +155,9 @@ func (s Service) isDown() bool {
 // containerNotRunning is normal under Pacemaker, which starts the container after the volume.
 const containerNotRunning = "its volume is mapped, its container does not run"
 
-// isShutdown reports whether the stored reason of a failure is only the orderly shutdown of the holder.
-func isShutdown(reason string) bool {
-	return event.Decode(core.Event{Kind: core.EventFailed, Reason: reason}).What == event.StoppedForShutdown
-}
-
 // lastFailure returns the newest failure since the service last responded.
 func (b builder) lastFailure(svc core.Service) string {
-	failures := slices.DeleteFunc(slices.Clone(svc.Failures), func(f core.Failure) bool { return isShutdown(f.Reason) })
+	failures := slices.DeleteFunc(slices.Clone(svc.Failures), func(f core.Failure) bool { return f.Reason == core.StoppedAtShutdown })
 	if len(failures) == 0 {
 		return ""
 	}

@@ -66,6 +66,7 @@ func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table
 		command.Reason = core.Truncate(e.Reason, core.MaxText/2)
 		command.Node = e.Node
 		command.Phases = e.Phases
+		command.Facts = e.Facts
 	}
 	if err == nil {
 		err = d.Commit(ctx, command)

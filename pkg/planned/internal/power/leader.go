@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
@@ -36,32 +37,32 @@ func (s *Controller) lead(ctx context.Context, state *core.State) {
 		return
 	}
 	row := planned.CurrentPower(state)
-	event := s.decide(ctx, poll{state: state, view: view, readings: readings, now: s.Cluster.Now(), row: &row, shutdown: row.Order})
-	event.Kind = core.EventPower
-	daemon.Put(ctx, s.Daemon, state, planned.PowerTable, row, event)
+	e := s.decide(ctx, poll{state: state, view: view, readings: readings, now: s.Cluster.Now(), row: &row, shutdown: row.Order})
+	e.Kind = core.EventPower
+	daemon.Put(ctx, s.Daemon, state, planned.PowerTable, row, e)
 }
 
 // decide changes the row, and returns the event for that change. Its Reason is empty if there is none.
 func (s *Controller) decide(ctx context.Context, p poll) core.Event {
-	if reason := recordReadings(p.row, p.state.Spec.Power, p.readings, p.now); reason != "" {
-		return core.Event{Reason: reason}
+	if e := recordReadings(p.row, p.state.Spec.Power, p.readings, p.now); e.Reason != "" {
+		return e
 	}
 	low := lowBatteryNodes(p.state, *p.row)
 	lowAndOn := slices.DeleteFunc(slices.Clone(low), func(name core.NodeName) bool { return p.view.Nodes[name].Live != core.LiveOnline })
 	switch {
 	case len(low) == 0 && mayBeTakenBack(p.shutdown):
 		beginStep(p.shutdown, planned.StepCharge, p.now)
-		return core.Event{Reason: core.PowerIsBack + ": the shutdown is cancelled"}
+		return event.New(event.PowerRestored, core.PowerIsBack, "the shutdown is cancelled")
 	case len(lowAndOn) > 0 && s.mustShutDown(ctx, p, lowAndOn):
 		beginShutdown(p.row, clock.Now(ctx), p.now)
-		return core.Event{Reason: core.BatteryIsLow + ": the cluster shuts down, and starts again when the power is back"}
+		return event.New(event.BatteryLow, core.BatteryIsLow, "the cluster shuts down, and starts again when the power is back")
 	case p.shutdown == nil:
 		return s.leadSleep(ctx, p, lowAndOn)
 	}
 	// The start may need a node that has slept, for Ceph or for the front-end.
 	if isStarting(p.shutdown) {
-		if event := s.advanceSleepers(ctx, p); event.Reason != "" {
-			return event
+		if e := s.advanceSleepers(ctx, p); e.Reason != "" {
+			return e
 		}
 	}
 	return s.advanceShutdown(ctx, p)

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -29,9 +30,11 @@ func (s *Controller) powerOff(ctx context.Context, c requests.Caller, ask planne
 		row := planned.CurrentPower(state)
 		row.Order = &planned.Shutdown{By: s.Actor(c), Drill: ask.Drill, Began: clock.Now(ctx).UTC(), Step: planned.StepHold, Since: s.Cluster.Now()}
 		if ask.Drill {
-			return putWithEvent(state, row, "a drill of the orderly stop begins: requested by "+s.Actor(c))
+			e := event.New(event.ShutdownOrdered, "a drill of the orderly stop begins", "requested by "+s.Actor(c))
+			e.Facts.Drill = true
+			return putWithEvent(state, row, e)
 		}
-		return putWithEvent(state, row, "the cluster stops in order: requested by "+s.Actor(c))
+		return putWithEvent(state, row, event.New(event.ShutdownOrdered, "the cluster stops in order", "requested by "+s.Actor(c)))
 	})
 }
 
@@ -52,10 +55,11 @@ func checkPowerOff(state *core.State, ask planned.PowerOff) error {
 	return nil
 }
 
-func putWithEvent(state *core.State, row planned.Power, reason string) (core.Command, error) {
+func putWithEvent(state *core.State, row planned.Power, e core.Event) (core.Command, error) {
 	command, err := planned.PowerTable.Put(state, planned.Key, row)
 	command.EventKind = core.EventPower
-	command.Reason = reason
+	command.Reason = e.Reason
+	command.Facts = e.Facts
 	return command, err
 }
 
@@ -116,7 +120,7 @@ func (s *Controller) forceStart(ctx context.Context, by string) (text string, er
 			text += ". A UPS reports no mains power, and keepone ignores it until it reports another state. If its battery runs empty before that, the nodes lose their power"
 		}
 		force(&row, state.Spec.Power, s.Cluster.Now())
-		return putWithEvent(state, row, "the cluster starts: requested by "+by)
+		return putWithEvent(state, row, event.New(event.StartOrdered, "the cluster starts", "requested by "+by))
 	})
 	return text, err
 }

@@ -67,7 +67,7 @@ func TestReportOfAShutdown(t *testing.T) {
 		". Virtual machines that keepone had stopped: 2. The step is late": {planned.Shutdown{Guests: map[core.ServiceName][]int{"one": {4, 5}}, Notes: []string{"The step is late"}}, ""},
 	} {
 		c.shutdown.Began = began
-		if got := report(&c.shutdown, c.down, began.Add(80*time.Second)); !strings.Contains(got, want) {
+		if got := report(&c.shutdown, c.down, began.Add(80*time.Second)).Reason; !strings.Contains(got, want) {
 			t.Errorf("%q lacks %q", got, want)
 		}
 	}

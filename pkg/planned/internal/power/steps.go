@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
@@ -126,26 +127,26 @@ func finishShutdown(p poll, wall time.Time) core.Event {
 		o.Notes = append(o.Notes, "Run `ceph osd unset-group noout osd."+strings.Join(o.NoOut, " osd.")+"`, because keepone could not")
 	}
 	p.row.Order = nil
-	p.row.Last = report(o, daemon.NotRunning(p.state), wall)
+	e := report(o, daemon.NotRunning(p.state), wall)
+	p.row.Last = e.Reason
 	p.row.LastFailed = len(o.Notes) > 0
-	event := core.Event{Reason: p.row.Last}
 	if o.By == "" {
-		event.Phases = &core.Phases{Detect: max(time.Second, wall.Sub(o.Began))}
+		e.Phases = &core.Phases{Detect: max(time.Second, wall.Sub(o.Began))}
 	}
-	return event
+	return e
 }
 
-// report describes a shutdown that has finished. down names a service that does not run, or is empty.
-func report(o *planned.Shutdown, down string, wall time.Time) string {
-	headline := "the cluster is running again: it was stopped"
+// report returns the event about a shutdown that has finished. down names a service that does not run, or is empty.
+func report(o *planned.Shutdown, down string, wall time.Time) core.Event {
+	headline, stopped := "the cluster is running again", "it was stopped"
 	switch {
 	case down != "":
-		headline = "the cluster has started only in part: " + down + ". It has been stopped"
+		headline, stopped = "the cluster has started only in part", down+". It has been stopped"
 	case o.Drill:
-		headline = "the drill of the orderly stop is complete: the cluster was stopped"
+		headline, stopped = "the drill of the orderly stop is complete", "the cluster was stopped"
 	}
 	duration := terminal.Duration(wall.Sub(o.Began).Seconds())
-	sentences := []string{fmt.Sprintf("%s for %s, from %s", headline, duration, o.Began.Local().Format("2 Jan 15:04 MST"))}
+	sentences := []string{fmt.Sprintf("%s for %s, from %s", stopped, duration, o.Began.Local().Format("2 Jan 15:04 MST"))}
 	guests := 0
 	for _, ids := range o.Guests {
 		guests += len(ids)
@@ -153,5 +154,7 @@ func report(o *planned.Shutdown, down string, wall time.Time) string {
 	if guests > 0 {
 		sentences = append(sentences, fmt.Sprintf("Virtual machines that keepone had stopped: %d", guests))
 	}
-	return strings.Join(append(sentences, o.Notes...), ". ")
+	e := event.New(event.ShutdownFinished, headline, strings.Join(append(sentences, o.Notes...), ". "))
+	e.Facts.Incomplete = down != ""
+	return e
 }

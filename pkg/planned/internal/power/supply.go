@@ -2,13 +2,13 @@ package power
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -21,8 +21,8 @@ const (
 	realDrop = 2
 )
 
-// recordReadings copies the readings into the row. It stops at the first change that is an event, and returns its text.
-func recordReadings(p *planned.Power, spec *core.PowerSpec, readings []reading, now core.Time) string {
+// recordReadings copies the readings into the row. It stops at the first change that is an event, and returns that.
+func recordReadings(p *planned.Power, spec *core.PowerSpec, readings []reading, now core.Time) core.Event {
 	forgetOtherUPSes(p, readings)
 	for _, r := range readings {
 		if r.responds() {
@@ -40,24 +40,24 @@ func recordReadings(p *planned.Power, spec *core.PowerSpec, readings []reading, 
 		reportsMains := hasMains && r.state == planned.Mains
 		switch {
 		case hadMains && !hasMains:
-			return onBatteryReason(r)
+			return onBatteryEvent(r)
 		case !hadMains && reportsMains && p.Order == nil:
-			return fmt.Sprintf("%s: %s was on battery for %s", core.PowerIsBack, r.name(), terminal.Duration(now.Sub(was.Since).Seconds()))
+			return event.New(event.PowerRestored, core.PowerIsBack, r.name()+" was on battery for "+terminal.Duration(now.Sub(was.Since).Seconds()))
 		}
 	}
 	if len(p.UPSes) == 0 {
 		p.Awake = nil
 	}
-	return ""
+	return core.Event{}
 }
 
-// onBatteryReason returns the text of the event that a UPS has lost mains power.
-func onBatteryReason(r reading) string {
-	reason := fmt.Sprintf("%s: %s has lost mains power", core.OnBattery, r.name())
+// onBatteryEvent returns the event that a UPS has lost mains power.
+func onBatteryEvent(r reading) core.Event {
+	detail := r.name() + " has lost mains power"
 	if reserve := r.describe(planned.Power{}).Reserve(); reserve != "" {
-		reason += ". Left in the battery: " + reserve
+		detail += ". Left in the battery: " + reserve
 	}
-	return reason
+	return event.New(event.OnBattery, core.OnBattery, detail)
 }
 
 // with returns the map with one more entry. m may be nil.

@@ -61,7 +61,7 @@ func (r *rack) run(seconds int) planned.Supply {
 			r.readings[i] = before.next(r.spec, values, err, time.Unix(int64(r.seconds), 0))
 		}
 		now := core.Time(0).Add(time.Duration(r.seconds) * time.Second)
-		for event := recordReadings(&r.row, r.spec, r.readings, now); event != ""; event = recordReadings(&r.row, r.spec, r.readings, now) {
+		for event := recordReadings(&r.row, r.spec, r.readings, now).Reason; event != ""; event = recordReadings(&r.row, r.spec, r.readings, now).Reason {
 			r.events = append(r.events, event)
 		}
 	}

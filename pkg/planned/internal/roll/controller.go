@@ -57,8 +57,8 @@ func (c *Controller) Loops() []func(context.Context) {
 var errNoRoll = errors.New("no roll is in progress. `keepone roll status` shows the result of the last one")
 
 // changeRoll commits an operator's change of the active roll, and restarts the timeout of its step. change returns the
-// event, or "" if there is nothing to change.
-func (c *Controller) changeRoll(ctx context.Context, change func(*core.State, *planned.Roll) string) (planned.Roll, error) {
+// event, which is empty if there is nothing to change.
+func (c *Controller) changeRoll(ctx context.Context, change func(*core.State, *planned.Roll) core.Event) (planned.Roll, error) {
 	var r planned.Roll
 	err := c.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		r = planned.CurrentRoll(state)
@@ -66,7 +66,7 @@ func (c *Controller) changeRoll(ctx context.Context, change func(*core.State, *p
 			return nil, errNoRoll
 		}
 		event := change(state, &r)
-		if event == "" {
+		if event.Reason == "" {
 			return nil, nil
 		}
 		r.Since = c.Cluster.Now()

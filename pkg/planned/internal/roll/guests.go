@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
@@ -131,8 +132,8 @@ func (p *poll) recordStaying(ctx context.Context, staying []opennebula.Unmovable
 		p.roll.StoppedVMs[vm.Service] = append(p.roll.StoppedVMs[vm.Service], vm.ID)
 		names = append(names, vm.Name)
 	}
+	p.event = event.New(event.RollStopsVMs, string(p.roll.Node)+" has VMs that can't migrate", "the roll shuts down "+strings.Join(names, ", "))
 	p.event.Node = p.roll.Node
-	p.event.Reason = string(p.roll.Node) + " has VMs that can't migrate: the roll shuts down " + strings.Join(names, ", ")
 	return step.Record()
 }
 
@@ -145,7 +146,9 @@ func (p *poll) startGuests(ctx context.Context) step.Result {
 		if err := p.handOver(ctx); err != nil {
 			return step.WaitFor(err)
 		}
-		p.event.Reason = fmt.Sprintf("the roll does not start %s, because the front-end was rolled back. `keepone status` says what to do", planned.VMsText(p.roll.StoppedIDs()))
+		p.event.Facts = event.RollSkipsVMs.Facts()
+		p.event.Facts.Summary = fmt.Sprintf("the roll does not start %s, because the front-end was rolled back", planned.VMsText(p.roll.StoppedIDs()))
+		p.event.Reason = p.event.Facts.Summary + ". `keepone status` says what to do"
 		p.roll.StoppedVMs = nil
 		return step.Record()
 	}

@@ -39,7 +39,7 @@ func (p *poll) hasRebooted() bool { return p.boot() != p.roll.Boot }
 // halt makes the roll wait for an operator.
 func (p *poll) halt(reason string) step.Result {
 	p.roll.Halted = reason
-	p.event.Reason = p.roll.Progress()
+	p.event = p.roll.HaltEvent()
 	return step.Pause("%s", reason)
 }
 
@@ -163,18 +163,18 @@ func (p *poll) finishNode() {
 	left := planned.Reorder(p.state, slices.DeleteFunc(r.Left, hasLeft))
 	if len(left) == 0 {
 		r.Left = nil
-		r.Ended = completeText(*r)
-		p.event.Reason = r.Ended
+		p.event = event.New(event.RollComplete, "the roll is complete", completeText(*r))
+		r.Ended = p.event.Reason
 		return
 	}
+	p.event = event.New(event.RollNodeDone, string(r.Node)+" is rolled", fmt.Sprintf("%d of %d", len(r.Done), len(r.Done)+len(left)))
 	p.event.Node = r.Node
-	p.event.Reason = fmt.Sprintf("%s is rolled: %d of %d", r.Node, len(r.Done), len(r.Done)+len(left))
 	r.Away = planned.Evacuation{Node: left[0], Step: planned.StepCheck, Since: p.now}
 	r.Left = left[1:]
 }
 
 func completeText(r planned.Roll) string {
-	text := fmt.Sprintf("the roll is complete: %s on %d nodes", whatText(r), len(r.Done))
+	text := fmt.Sprintf("%s on %d nodes", whatText(r), len(r.Done))
 	if !r.Reboot && len(r.Rebooted) > 0 {
 		text += fmt.Sprintf(", and a reboot on %d of them", len(r.Rebooted))
 	}

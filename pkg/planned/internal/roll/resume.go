@@ -6,6 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
@@ -20,24 +21,24 @@ func (c *Controller) resumeRoll(ctx context.Context, caller requests.Caller, ask
 		}
 		accepted = now.baseline()
 	}
-	return c.changeRoll(ctx, func(state *core.State, r *planned.Roll) string {
+	return c.changeRoll(ctx, func(state *core.State, r *planned.Roll) core.Event {
 		if r.State() != planned.RollHalted {
-			return ""
+			return core.Event{}
 		}
-		event := "the roll is resumed by " + c.Actor(caller)
+		e := event.New(event.RollResumed, "the roll is resumed by "+c.Actor(caller), "")
 		rewind(r, state.Nodes[r.Node])
 		r.Halted = ""
 		r.Waits = ""
 		r.GivesBack = false
 		if !ask.Accept {
-			return event
+			return e
 		}
 		r.Before = accepted
 		if r.Step == planned.StepStartGuests {
-			event += fmt.Sprintf(", without a start of %s", planned.VMsText(r.StoppedIDs()))
+			e.Reason += fmt.Sprintf(", without a start of %s", planned.VMsText(r.StoppedIDs()))
 			r.StoppedVMs = nil
 		}
-		return event
+		return e
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // rowCommand returns the command that stores a roll, with an event unless that is empty.
-func rowCommand(state *core.State, r planned.Roll, event string) (core.SetRow, error) {
+func rowCommand(state *core.State, r planned.Roll, event core.Event) (core.SetRow, error) {
 	command, err := planned.RollTable.Put(state, planned.Key, r)
 	if err != nil {
 		return command, err
@@ -19,9 +19,10 @@ func rowCommand(state *core.State, r planned.Roll, event string) (core.SetRow, e
 	if _, known := stepNamed(r.Step); !known {
 		command.Value, err = keepUnknownFields(state, command.Value)
 	}
-	if event != "" {
+	if event.Reason != "" {
 		command.EventKind = core.EventRoll
-		command.Reason = core.Truncate(event, core.MaxText-len("…"))
+		command.Reason = core.Truncate(event.Reason, core.MaxText-len("…"))
+		command.Facts = event.Facts
 	}
 	return command, err
 }
@@ -51,7 +52,7 @@ func fieldsOf(object string) map[string]json.RawMessage {
 // commit stores a roll unless it is unchanged, and reports whether the row now contains this value. It fails if the row
 // has changed since state, and the next poll then starts from the new row.
 func (c *Controller) commit(ctx context.Context, state *core.State, r planned.Roll, event core.Event) bool {
-	command, err := rowCommand(state, r, event.Reason)
+	command, err := rowCommand(state, r, event)
 	isUnchanged := command.Value == state.Rows(planned.RollTable.Name)[planned.Key].Value // each event comes with a change
 	if err == nil && !isUnchanged {
 		command.Node = event.Node

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -17,12 +18,12 @@ import (
 const undoTimeout = time.Minute
 
 func (c *Controller) stopRoll(ctx context.Context, caller requests.Caller, _ struct{}, _ func(any) error) (planned.Roll, error) {
-	return c.changeRoll(ctx, func(_ *core.State, r *planned.Roll) string {
+	return c.changeRoll(ctx, func(_ *core.State, r *planned.Roll) core.Event {
 		if r.Stopping != "" {
-			return ""
+			return core.Event{}
 		}
 		r.Stopping = c.Actor(caller)
-		return "the roll is being stopped by " + r.Stopping
+		return event.New(event.RollStopOrdered, "the roll is being stopped by "+r.Stopping, "")
 	})
 }
 
@@ -58,6 +59,8 @@ func (p *poll) windUp(ctx context.Context) {
 	r.Halted = ""
 	r.Ended = p.stoppedText(undone, started)
 	p.event.Reason = r.Ended
+	p.event.Facts = event.RollStopped.Facts()
+	p.event.Facts.Summary = p.stoppedHeadline()
 }
 
 // isTouched reports whether the command or the reboot has begun on the node, and the node has not been checked since.
@@ -93,10 +96,14 @@ func (p *poll) restartGuests(ctx context.Context) (step.Result, time.Duration) {
 // restartTimeout is how long a stopped roll tries to start VMs. It races a guest's shutdown that has just begun.
 const restartTimeout = 10 * time.Minute
 
+func (p *poll) stoppedHeadline() string {
+	return fmt.Sprintf("the roll was stopped by %s after %d of %d nodes", p.roll.Stopping, len(p.roll.Done), p.roll.NodeCount())
+}
+
 // stoppedText describes the result of the roll, and what is left for the operator to do.
 func (p *poll) stoppedText(undone, started step.Result) string {
 	r := p.roll
-	text := fmt.Sprintf("the roll was stopped by %s after %d of %d nodes", r.Stopping, len(r.Done), r.NodeCount())
+	text := p.stoppedHeadline()
 	isDrained := p.state.Nodes[r.Node].Standby
 	isUnchecked := r.Touched && !r.GivesBack
 	switch {

@@ -1,6 +1,12 @@
 package event
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// This file reads the author of a request, which is an identifier with a stored format: see core.Request.By.
 
 // Plan identifies the planned work that has made a request.
 type Plan int
@@ -31,3 +37,18 @@ func PlanOf(by string) Plan {
 	}
 	return NoPlan
 }
+
+// Person returns the name in "anna (web page) on n2".
+func Person(by string) string {
+	name, _, _ := strings.Cut(strings.TrimSuffix(by, core.DrillSuffix), " on ")
+	return strings.TrimSuffix(name, " (web page)")
+}
+
+// IsPerson reports whether a person made a request. Pacemaker's requests are by "fence_keepone (root on n2)".
+func IsPerson(by string) bool {
+	program, _, _ := strings.Cut(by, " (")
+	return by != "" && program != core.FenceAgent
+}
+
+// IsDrill reports whether a request was made as a drill.
+func IsDrill(by string) bool { return strings.HasSuffix(by, core.DrillSuffix) }

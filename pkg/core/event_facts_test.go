@@ -1,0 +1,33 @@
+package core
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// A member of an older version halts at a command with facts.
+func TestEveryCommandLosesItsFactsBelowTheirLevel(t *testing.T) {
+	tried := 0
+	for _, kind := range Kinds() {
+		pointer, _ := NewCommand(kind)
+		field := reflect.ValueOf(pointer).Elem().FieldByName("Facts")
+		if !field.IsValid() {
+			continue
+		}
+		tried++
+		field.Set(reflect.ValueOf(&EventFacts{What: "tried", Detail: strings.Repeat("x", 2*MaxText)}))
+		factsAt := func(level int) *EventFacts {
+			return reflect.ValueOf(ForLevel(commandValue(pointer), level)).FieldByName("Facts").Interface().(*EventFacts)
+		}
+		if got := factsAt(levelPatience - 1); got != nil {
+			t.Errorf("%s keeps its facts", kind)
+		}
+		if got := factsAt(levelPatience); got.What != "tried" || len(got.Detail) > MaxText+len("…") {
+			t.Errorf("%s has the facts %s with a detail of %d bytes", kind, got.What, len(got.Detail))
+		}
+	}
+	if tried == 0 {
+		t.Error("no command has facts")
+	}
+}
