@@ -49,8 +49,9 @@ var internal = map[string][]string{
 	"bootfiles":     {"drive/debian", "opennebula/faststart"},
 	"cephkey":       {"drive", "node", "cluster", "operate", "install"},
 	"containerspec": {"internal/apparmor", "drive", "node", "opennebula"},
+	"diagnosis":     {"operate/report"},
 	"fault":         {"internal", "drive", "node"},
-	"outage":        {"internal/outage", "operate/report", "notify", "availability"},
+	"outage":        {"internal/outage", "internal/diagnosis", "operate/report", "notify", "availability"},
 	"ovs":           {"internal/segment"},
 	"readahead":     {"node/activate"},
 	"rollback":      {"drive", "node"},
@@ -74,6 +75,7 @@ var only = map[string][]string{
 	"node/agent":                 {"core", "base", "node/release", "node/worker"},                                                                                    // I4
 	"cluster/replica":            {"core", "base", "cluster/api", "cluster/wire"},                                                                                    // commits, and decides nothing
 	"opennebula/reconcile":       {"core", "drive/libvirt", "drive/oned", "opennebula", "opennebula/internal/power", "opennebula/internal/vmstate", "operate/event"}, // decides, and does no I/O
+	"internal/diagnosis":         {"core", "base", "cluster/table", "internal/outage", "operate/event", "operate/op", "operate/whatif"},
 	"internal/outage":            {"core", "operate/event"},
 	"internal/outage/outagetest": {"core", "operate/event"},
 	"operate/whatif":             {"core", "base"}, // changes nothing

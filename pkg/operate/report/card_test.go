@@ -106,7 +106,7 @@ func TestEachProblemHasOneCard(t *testing.T) {
 	for i, snapshot := range []op.Snapshot{stuck(), large(), isolated(), unfenceable(), hanging(), poolFull(), fullVolume(), withHosts()} {
 		s, cards := NewStatus(snapshot, nil), map[string]int{}
 		for _, c := range s.Cards {
-			cards[c.ID] += len(c.problems)
+			cards[c.ID] += max(len(c.Details), 1)
 		}
 		if len(cards) != len(s.Cards) {
 			t.Errorf("%d: the IDs are %v", i, slices.Collect(maps.Keys(cards)))

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
 // PrepareDrill returns the plan for a drill, based on a daemon's snapshot.
 func PrepareDrill(snapshot op.Snapshot, features []Feature, d whatif.Drill) (whatif.DrillPlan, error) {
-	d.ManagerExcludes = excludedNodes(snapshot, features)
+	d.ManagerExcludes = diagnosis.ExcludedNodes(snapshot, features)
 	return whatif.PlanDrill(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, d)
 }
 

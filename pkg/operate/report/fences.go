@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -73,9 +74,14 @@ type FenceProof struct {
 // ErrNoFence is returned if no fence with this ID is stored.
 var ErrNoFence = errors.New("no such fence; `keepone fence list` shows all that are stored")
 
+type fenceLister struct {
+	state core.State
+	clock diagnosis.WallClock
+}
+
 // NewFences returns the fences of a state.
 func NewFences(snapshot op.Snapshot) Fences {
-	b := builder{state: snapshot.State, facts: snapshot.Facts, clock: newWallClock(snapshot.State.History)}
+	b := fenceLister{state: snapshot.State, clock: diagnosis.NewWallClock(snapshot.State.History)}
 	out := Fences{Schema: Schema, Fences: []Fence{}}
 	for _, f := range b.state.Fences {
 		out.Fences = append(out.Fences, b.fence(f))
@@ -92,11 +98,11 @@ func (f Fences) ByID(id uint64) (Fences, error) {
 	return Fences{Schema: f.Schema, Fences: f.Fences[i : i+1]}, nil
 }
 
-func (b builder) fence(f core.Fence) Fence {
+func (b fenceLister) fence(f core.Fence) Fence {
 	out := Fence{
 		ID: f.ID, Node: string(f.Node), Instance: string(f.BootID), State: string(f.State), Reason: f.Reason, WholeNode: f.WholeNode, MayPowerOff: f.MayPowerOff,
-		LastHeard: b.clock.text(f.LastHeartbeat), Ordered: b.clock.text(f.Ordered), Closed: b.clock.text(f.Closed), Attempt: f.Attempt,
-		Executor: string(f.Executor), Tried: b.clock.text(f.AttemptStarted), Note: f.Note,
+		LastHeard: b.clock.Text(f.LastHeartbeat), Ordered: b.clock.Text(f.Ordered), Closed: b.clock.Text(f.Closed), Attempt: f.Attempt,
+		Executor: string(f.Executor), Tried: b.clock.Text(f.AttemptStarted), Note: f.Note,
 		Targets: []FenceTarget{}, Proofs: []FenceProof{}, Steps: []Event{},
 	}
 	for _, r := range b.state.Requests {
@@ -109,7 +115,7 @@ func (b builder) fence(f core.Fence) Fence {
 	}
 	for _, p := range f.Proofs {
 		out.Proofs = append(out.Proofs, FenceProof{
-			Kind: string(p.Kind), Scope: string(p.Kind.Scope()), By: p.By, At: b.clock.text(p.At), Instance: string(p.BootID),
+			Kind: string(p.Kind), Scope: string(p.Kind.Scope()), By: p.By, At: b.clock.Text(p.At), Instance: string(p.BootID),
 			Service: string(p.Service), Epoch: uint64(p.Epoch), Reading: p.Reading, Meaning: event.ProofMeaning(p.Kind),
 		})
 	}
@@ -122,7 +128,7 @@ func (b builder) fence(f core.Fence) Fence {
 	return out
 }
 
-func (b builder) fenceTarget(f core.Fence, t core.Target) FenceTarget {
+func (b fenceLister) fenceTarget(f core.Fence, t core.Target) FenceTarget {
 	v, policy := b.state.ProofStatus(f.BootID, t), b.state.Spec.PolicyOf(t.Service)
 	out := FenceTarget{Service: string(t.Service), Epoch: uint64(t.Epoch), LeaseOver: t.LeaseOver, Accepted: v.Accepted, Missing: []string{}}
 	for _, kind := range v.Missing {

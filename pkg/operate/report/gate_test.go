@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
@@ -20,17 +21,17 @@ func restartingVMs() op.Snapshot {
 
 func TestWhatIfQuotesTheWait(t *testing.T) {
 	s := restartingVMs()
-	if got := ifSilent(s, "b"); got == nil || got.Rule != "silence" || got.Wait != 60 {
+	if got := diagnosis.IfSilent(s, "b"); got == nil || got.Rule != "silence" || got.Wait != 60 {
 		t.Errorf("a node in use: %+v", got)
 	}
 	drained := s.State.Nodes["b"]
 	drained.Standby = true
 	s.State.Nodes["b"] = drained
-	if got := ifSilent(s, "b"); got == nil || got.Rule != "drain" || got.Wait != 900 {
+	if got := diagnosis.IfSilent(s, "b"); got == nil || got.Rule != "drain" || got.Wait != 900 {
 		t.Errorf("a drained node: %+v", got)
 	}
 	s.State.Spec.Manager = core.ManagerPacemaker
-	if got := ifSilent(s, "b"); got != nil {
+	if got := diagnosis.IfSilent(s, "b"); got != nil {
 		t.Errorf("Pacemaker does not wait, but what-if says %+v", got)
 	}
 }

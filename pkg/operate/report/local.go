@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 )
 
 // LocalStatus is the output of `keepone status -o json` if keeponed does not respond. It contains what one node
@@ -54,8 +55,8 @@ func LocalStatusText(w io.Writer, l LocalStatus, style terminal.Style) error {
 	if !l.DaemonUnreachable {
 		reason = "Reason: " + l.Daemon
 	}
-	p.Problem(sentences(headline, reason, "The state of the cluster is therefore unknown here. Below is what "+terminal.Dash(l.Node)+" knows without it"),
-		"start it: "+startUnits+". If it stops again: `journalctl -u keeponed`. For the state of the cluster, run `keepone status` on another node")
+	p.Problem(diagnosis.Sentences(headline, reason, "The state of the cluster is therefore unknown here. Below is what "+terminal.Dash(l.Node)+" knows without it"),
+		"start it: "+diagnosis.StartUnits+". If it stops again: `journalctl -u keeponed`. For the state of the cluster, run `keepone status` on another node")
 	p.Line("")
 	switch {
 	case l.Guard != "answers":

@@ -18,7 +18,7 @@ func TestNodeThatWasShutDownDidNotLosePower(t *testing.T) {
 	}{
 		"an orderly shutdown":           {time.Minute, reporttest.At(10), "b was shut down [\"When your work on b is done, power it on: `keepone power on b`."},
 		"committed at the last moment":  {-time.Second, 0, "b was shut down"},
-		"it has stayed on":              {shutdownTakes + time.Second, 0, `b lost power ["Repair b`},
+		"it has stayed on":              {15*time.Minute + time.Second, 0, `b lost power ["Repair b`},
 		"it has booted since":           {5 * time.Minute, silent.Add(-time.Minute), "b lost power"},
 		"the shutdown was a later boot": {-time.Minute, 0, "b lost power"},
 	} {

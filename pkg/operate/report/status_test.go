@@ -196,7 +196,7 @@ func TestSharedGUID(t *testing.T) {
 		snapshot.Facts.View.Nodes["w"].Report.BMCIdentities = map[core.NodeName]core.Identity{"a": {GUID: c.a}, "b": {GUID: c.b}}
 		advised := 0
 		for _, p := range NewStatus(snapshot, nil).Problems {
-			if p.Text == uncheckedIdentityProblem(Subject{}, "", nil).Text && strings.Contains(p.Next, c.want) {
+			if p.Kind == "identity" && strings.Contains(p.Next, c.want) {
 				advised++
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 )
 
 // layout says what a status omits to fit on a screen. Each step includes the omissions of the steps before it.
@@ -59,14 +61,6 @@ func StatusText(w io.Writer, s Status, style terminal.Style) error {
 	return p.Print(w)
 }
 
-// Sorted returns the status with its nodes, hosts and services in natural order, such as n2 before n10.
-func (s Status) Sorted() Status {
-	s.Nodes = slices.SortedFunc(slices.Values(s.Nodes), func(a, b Node) int { return terminal.CompareNames(a.Name, b.Name) })
-	s.Hosts = slices.SortedFunc(slices.Values(s.Hosts), func(a, b Host) int { return terminal.CompareNames(a.Name, b.Name) })
-	s.Services = slices.SortedFunc(slices.Values(s.Services), func(a, b Service) int { return terminal.CompareNames(a.Name, b.Name) })
-	return s
-}
-
 func printStatus(s Status, style terminal.Style, l layout) *terminal.Printer {
 	p := &terminal.Printer{Style: style}
 	printHead(p, s)
@@ -75,7 +69,7 @@ func printStatus(s Status, style terminal.Style, l layout) *terminal.Printer {
 	printServices(p, s, l)
 	printNodes(p, s, l)
 	printHosts(p, s.Hosts, l)
-	for _, f := range s.features {
+	for _, f := range s.Features {
 		const short = 3 // lines
 		section := terminal.Printer{Style: style}
 		if f.Print != nil && l.step < stepNoSections {
@@ -178,7 +172,7 @@ func printServices(p *terminal.Printer, status Status, l layout) {
 	for _, s := range status.Services {
 		t = append(t, []string{
 			terminal.Bold.Paint(s.Name),
-			stateCell(s.State, status.Seen.FromLeader && !(s.holderSilent && s.State == StateRunning) || s.Holder == status.Seen.By),
+			stateCell(s.State, status.Seen.FromLeader && !(s.HolderSilent && s.State == StateRunning) || s.Holder == status.Seen.By),
 			terminal.Dash(s.Holder),
 			p.Style.Ago(s.Since),
 			fmt.Sprint(s.Epoch),
@@ -186,13 +180,13 @@ func printServices(p *terminal.Printer, status Status, l layout) {
 			nextCell(s.Next, l),
 		})
 	}
-	printRows(p, t, func(i int) bool { return status.Services[i].State == StateRunning && !status.Services[i].holderSilent }, "%d of %d services are running.", l, "EPOCH", "ADDRESS")
+	printRows(p, t, func(i int) bool { return status.Services[i].State == StateRunning && !status.Services[i].HolderSilent }, "%d of %d services are running.", l, "EPOCH", "ADDRESS")
 	if l.step >= stepNoRemarks {
 		return
 	}
 	for _, s := range status.Services {
 		printStart(p, s, status.Seen.At)
-		for _, f := range status.features {
+		for _, f := range status.Features {
 			if f.PrintService != nil {
 				f.PrintService(p, s)
 			}
@@ -246,7 +240,7 @@ func printNodes(p *terminal.Printer, status Status, l layout) {
 			p.Style.Ago(n.Since),
 			lastHeardText(n),
 			n.LinksText(),
-			okOrProblemCell(n.BMC, "ready", "none", notTried), storageCell(n),
+			okOrProblemCell(n.BMC, "ready", "none", diagnosis.NotTried), storageCell(n),
 			terminal.Yellow.Paint(remarks(n)),
 		})
 		if row := t[len(t)-1]; watchdogs {
@@ -257,11 +251,6 @@ func printNodes(p *terminal.Printer, status Status, l layout) {
 		return status.Nodes[i].Heard && !status.Nodes[i].Standby && !status.HasProblem("node "+status.Nodes[i].Name)
 	}
 	printRows(p, t, fine, "%d of %d nodes are fine.", l, "WATCHDOG", "FOR", "LINKS")
-}
-
-// HasProblem reports whether there is a problem about something, such as "node n1".
-func (s Status) HasProblem(about string) bool {
-	return slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.About == about })
 }
 
 func watchdogCell(n Node) string {
@@ -276,17 +265,6 @@ func lastHeardText(n Node) string {
 		return "never"
 	}
 	return terminal.Duration(n.Silent) + " ago"
-}
-
-// LinksText returns how many links of the node are up, such as "2 of 2".
-func (n Node) LinksText() string {
-	up := 0
-	for _, link := range n.Links {
-		if link.Up {
-			up++
-		}
-	}
-	return fmt.Sprintf("%d of %d", up, len(n.Links))
 }
 
 // okOrProblemCell returns the text if it is one of the good values, and otherwise "problem". The list of problems
@@ -338,4 +316,30 @@ func printRunning(p *terminal.Printer, s Status) {
 	for _, o := range s.Operations {
 		p.Wrap("", "  ", fmt.Sprintf("Running: %s of %s on %s, requested by %s, for %s", o.What, o.Service, o.Node, o.By, p.Style.Ago(o.Since)), 0)
 	}
+}
+
+// failoverShown is how long the text of a status shows the times of a failover.
+const failoverShown = 24 * time.Hour
+
+// printStart writes what a starting service waits for, or the times of a recent failover.
+func printStart(p *terminal.Printer, s Service, now time.Time) {
+	switch last := s.LastStart; {
+	case s.Booting:
+		p.Wrap("", "  ", fmt.Sprintf("The container of %s runs on %s. Waiting for %s to start in it.", s.Name, s.Holder, s.Software), 0)
+	case last != nil && last.Kind == string(core.EventFailover) && now.Sub(last.At) < failoverShown:
+		text := fmt.Sprintf("Failover of %s: keepone needed %s", s.Name, terminal.Duration(last.Keepone))
+		if last.Service > 0 { // otherwise no probe shows when it responds
+			text += fmt.Sprintf(", and %s %s to start", s.Software, terminal.Duration(last.Service))
+		}
+		p.Wrap("", "  ", fmt.Sprintf("%s. See `keepone explain %d`.", text, last.Event), 0)
+	}
+}
+
+// addressCell returns a service's addresses and VLAN for the table of the status.
+func addressCell(s Service) string {
+	text := terminal.Dash(strings.Join(s.Addresses, " "))
+	if s.VLAN != 0 {
+		text += fmt.Sprintf(" (VLAN %d)", s.VLAN)
+	}
+	return text
 }

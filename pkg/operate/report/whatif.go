@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
@@ -39,6 +40,12 @@ type WhatIf struct {
 	IfSilent *Verdict `json:"ifSilent,omitempty"`
 	Extra    op.Extra `json:"-"`
 }
+
+// plainWhatIf is the same type without its methods.
+type plainWhatIf WhatIf
+
+// MarshalJSON implements json.Marshaler.
+func (w WhatIf) MarshalJSON() ([]byte, error) { return w.Extra.Encode(plainWhatIf(w)) }
 
 // WhatIfUnplugged is the part of a prediction that differs if the machine's plug is pulled.
 type WhatIfUnplugged struct {
@@ -78,7 +85,7 @@ type WhatIfStep struct {
 
 // NewWhatIf returns the prediction for a loss, based on a daemon's snapshot.
 func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf, error) {
-	q.ManagerExcludes = excludedNodes(snapshot, features)
+	q.ManagerExcludes = diagnosis.ExcludedNodes(snapshot, features)
 	a, err := whatif.Predict(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, q)
 	if err != nil {
 		return WhatIf{}, fmt.Errorf("what if %s were lost: %w", q.Node, err)
@@ -86,7 +93,7 @@ func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf,
 	out := WhatIf{
 		Schema: Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, Leader: string(a.Leader), Election: Seconds(a.Election),
 		NoAction: a.Halted, State: string(a.NodeState), Services: []WhatIfService{}, Steps: []WhatIfStep{},
-		Ceph: append([]string{}, q.Ceph.Lost...), IfSilent: ifSilent(snapshot, q.Node),
+		Ceph: append([]string{}, q.Ceph.Lost...), IfSilent: diagnosis.IfSilent(snapshot, q.Node),
 	}
 	for _, o := range a.Services {
 		out.Services = append(out.Services, whatIfService(snapshot.State, o))

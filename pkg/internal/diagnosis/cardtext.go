@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"cmp"
@@ -18,12 +18,12 @@ func (b builder) wordProblem(c *Card, s Status) {
 	isCause := func(p Problem) bool { return p.Kind == kind }
 	f := c.Details[max(0, slices.IndexFunc(c.Details, isCause))].Finding()
 	c.Title = b.title(f)
-	c.Text = b.sentence(sentences(f.Cause, f.Effect))
+	c.Text = b.sentence(Sentences(f.Cause, f.Effect))
 	c.Steps = b.steps(f)
 	c.Wait = f.Wait
 	c.Pressing = f.Pressing
 	c.StopsCluster = f.Expects.Cluster
-	c.stepsSayWait = f.Wait
+	c.StepsSayWait = f.Wait
 	c.variant = cmp.Or(f.Variant, f.Title.text)
 	if kind == kindFence {
 		if down, _ := heldBy(s, c.name); len(down) > 0 {
@@ -110,77 +110,4 @@ func (b builder) steps(f Finding) []string {
 		}
 	}
 	return list
-}
-
-func printCards(p *terminal.Printer, s Status, l layout) {
-	p.Line("")
-	if len(s.Problems) == 0 {
-		text := terminal.Green.Paint("Nothing is wrong.")
-		for _, svc := range s.Services {
-			if svc.State != StateRunning && svc.State != StateStopped {
-				text = terminal.Yellow.Paint("Nothing is wrong, but " + svc.Name + " does not respond yet: it is " + svc.State + ".")
-			}
-		}
-		if len(s.Cards) == 0 {
-			p.Line("%s", text)
-		}
-	}
-	for i, c := range s.Cards[:len(s.Cards)-l.gone] {
-		printCard(p, c, i >= len(s.Cards)-l.short, l.step == stepWhole)
-	}
-	if l.gone > 0 {
-		p.Line("  … and %d more.", l.gone)
-	}
-}
-
-func printCard(p *terminal.Printer, c Card, short, details bool) {
-	mark := terminal.Yellow.Paint("!")
-	title := terminal.Bold.Paint(c.Title + ".")
-	text := " " + c.Text
-	switch {
-	case c.Muted != nil:
-		mark = "-"
-		short = short || !details
-		title = fmt.Sprintf("%s. Muted by %s until %s.", c.Title, event.Person(c.Muted.By), shortTime(c.Muted.Until))
-	case c.Severity == core.SeverityInfo:
-		mark = "-"
-	case c.Wait && !c.stepsSayWait:
-		title += " Wait."
-	case c.Severity == core.SeverityCritical && !c.Wait:
-		mark = terminal.Red.Paint("!")
-	}
-	if short {
-		text = ""
-	}
-	if c.CanBeMuted() && !c.Wait {
-		text += " " + terminal.Dim.Paint("["+c.ID+"]")
-	}
-	p.Wrap(mark+" ", "  ", title+text, 2)
-	if short {
-		return
-	}
-	for i, step := range c.Steps {
-		if len(c.Steps) == 1 {
-			p.Wrap("  → ", "    ", step, 4)
-		} else {
-			p.Wrap(fmt.Sprintf("  %d. ", i+1), "     ", step, 5)
-		}
-	}
-	if m := c.Manual; m != nil {
-		p.Wrap("  ", "  ", fmt.Sprintf("%s: %q in /usr/share/doc/keepone/%s", m.When, m.Section, m.Page), 2)
-	}
-	for _, problem := range c.Details {
-		if details {
-			p.Wrap("    - ", "      ", terminal.WithFullStop(problem.About+": "+problem.Text)+" "+terminal.Dim.Paint(terminal.Sentence(problem.Next)), 6)
-		}
-	}
-}
-
-// shortTime formats an RFC 3339 time without the year, which suits times in the next few weeks.
-func shortTime(text string) string {
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return text
-	}
-	return at.Local().Format("2 Jan 15:04")
 }

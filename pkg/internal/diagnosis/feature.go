@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"maps"
@@ -49,8 +49,8 @@ func Number(fact bool) float64 {
 	return 0
 }
 
-// excludedNodes returns the nodes on which a feature would start no service, each with the reason.
-func excludedNodes(snapshot op.Snapshot, features []Feature) map[core.NodeName]string {
+// ExcludedNodes returns the nodes on which a feature would start no service, each with the reason.
+func ExcludedNodes(snapshot op.Snapshot, features []Feature) map[core.NodeName]string {
 	all := map[core.NodeName]string{}
 	for _, f := range features {
 		if f.Excludes != nil {
@@ -64,7 +64,6 @@ func excludedNodes(snapshot op.Snapshot, features []Feature) map[core.NodeName]s
 type (
 	plainStatus  Status
 	plainService Service
-	plainWhatIf  WhatIf
 )
 
 // MarshalJSON implements json.Marshaler.
@@ -72,9 +71,6 @@ func (s Status) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainStatu
 
 // MarshalJSON implements json.Marshaler.
 func (s Service) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainService(s)) }
-
-// MarshalJSON implements json.Marshaler.
-func (w WhatIf) MarshalJSON() ([]byte, error) { return w.Extra.Encode(plainWhatIf(w)) }
 
 // Rank is the severity of a problem. The status lists the lowest rank first.
 type Rank int

@@ -1,12 +1,12 @@
-// Package report renders the output of the command line: as JSON for scripts, and as text for operators. It depends
-// only on its arguments. A feature's output is in the feature's own package.
-package report
+package diagnosis
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -34,7 +34,8 @@ type Status struct {
 	Cards      []Card      `json:"cards"`    // the same problems grouped by cause, as people see them. The worst first
 	Extra      op.Extra    `json:"-"`        // see Feature
 
-	features []Feature
+	Features []Feature `json:"-"` // that have contributed
+
 	survives bool
 }
 
@@ -132,12 +133,12 @@ type Service struct {
 	LastStart *LastStart `json:"lastStart,omitempty"`
 	Extra     op.Extra   `json:"-"` // see Feature
 
-	Subject   string `json:"-"` // its name in a sentence
-	DownSince string `json:"-"` // when it last responded, if it should run and does not
+	Subject      string `json:"-"` // its name in a sentence
+	DownSince    string `json:"-"` // when it last responded, if it should run and does not
+	HolderSilent bool   `json:"-"` // no heartbeat from its holder
+	Software     string `json:"-"` // see core.Spec.Software
 
-	detail       stateDetail
-	holderSilent bool   // no heartbeat from its holder
-	software     string // see core.Spec.Software
+	detail stateDetail
 }
 
 // Cache is the cache of a service's volume on its holder.
@@ -209,16 +210,16 @@ type Problem struct {
 
 // NewStatus returns the status for a daemon's response.
 func NewStatus(snapshot op.Snapshot, features []Feature) Status {
-	b := builder{state: snapshot.State, facts: snapshot.Facts, clock: newWallClock(snapshot.State.History)}
+	b := builder{state: snapshot.State, facts: snapshot.Facts, clock: NewWallClock(snapshot.State.History)}
 	s := Status{
 		Schema: Schema, Cluster: b.state.Spec.Cluster, Quorum: b.facts.Quorum, Leader: string(b.facts.Leader),
 		Manager: string(b.state.Spec.Manager),
 		Seen:    Seen{By: string(b.seenBy()), At: b.facts.At, FromLeader: !b.facts.FromFollower},
 		Nodes:   []Node{}, Hosts: []Host{}, Services: []Service{}, Requests: []Request{}, Problems: []Problem{},
-		features: features,
+		Features: features,
 	}
 	if m := b.state.Maintenance; m.On {
-		s.Maintenance = &Maintenance{Until: b.clock.text(m.End), Reason: m.Reason, ForShutdown: event.PlanOf(m.Reason) == event.PlanPower}
+		s.Maintenance = &Maintenance{Until: b.clock.Text(m.End), Reason: m.Reason, ForShutdown: event.PlanOf(m.Reason) == event.PlanPower}
 	}
 	for _, name := range b.state.NodeNames() {
 		node := b.node(b.state.Nodes[name])
@@ -230,7 +231,7 @@ func NewStatus(snapshot op.Snapshot, features []Feature) Status {
 		host.Spared = b.spared(spec.Name)
 		s.Hosts = append(s.Hosts, host)
 	}
-	excluded := excludedNodes(snapshot, features)
+	excluded := ExcludedNodes(snapshot, features)
 	for _, name := range b.services() {
 		svc := b.service(b.state.Services[name])
 		svc.Next = slices.DeleteFunc(svc.Next, func(node string) bool { return excluded[core.NodeName(node)] != "" })
@@ -256,7 +257,7 @@ func NewStatus(snapshot op.Snapshot, features []Feature) Status {
 type builder struct {
 	state core.State
 	facts op.Facts
-	clock wallClock
+	clock WallClock
 }
 
 func (b builder) seenBy() core.NodeName {
@@ -277,7 +278,7 @@ func (b builder) services() []core.ServiceName {
 func (b builder) node(node core.Node) Node {
 	view := b.facts.View.Nodes[node.Name]
 	out := Node{
-		Name: string(node.Name), State: string(node.State), Reason: node.Reason, Since: b.clock.text(node.Since),
+		Name: string(node.Name), State: string(node.State), Reason: node.Reason, Since: b.clock.Text(node.Since),
 		Standby: node.Standby, Heard: view.Live == core.LiveOnline, Silent: Seconds(view.Silent), Daemon: view.Daemon,
 		Watchdog: Seconds(view.Watchdog), Instance: string(node.BootID), BMC: "none", Identity: "none", Links: []Link{}, Storage: []Storage{}, Fencing: []Fencing{}, Uplinks: []Uplink{},
 	}
@@ -318,7 +319,7 @@ func (b builder) bmc(name core.NodeName) string {
 		return problem
 	}
 	if _, tried := b.state.BMCProblem(b.facts.View, name); !tried && !b.facts.FromFollower {
-		return notTried // only the leader knows the tests of other nodes
+		return NotTried // only the leader knows the tests of other nodes
 	}
 	return "ready"
 }
@@ -348,15 +349,15 @@ func (b builder) service(svc core.Service) Service {
 	out.State, out.Reason = now.state, now.reason
 	out.detail = now.detail
 	if svc.Grant != nil {
-		out.Holder, out.Since = string(svc.Grant.Node), b.clock.text(svc.Grant.Since)
+		out.Holder, out.Since = string(svc.Grant.Node), b.clock.Text(svc.Grant.Since)
 		out.Cache = b.cache(svc.Grant.Node, svc.Name)
-		out.holderSilent = b.facts.View.Nodes[svc.Grant.Node].Live != core.LiveOnline
+		out.HolderSilent = b.facts.View.Nodes[svc.Grant.Node].Live != core.LiveOnline
 	}
 	out.Subject = event.Subject(b.state.Spec, svc.Name)
 	if since, stopped := b.stoppedByGuard(svc); stopped {
 		out.Since, out.DownSince = since, since
 	} else if since, down := b.downSince(svc, out.State); down {
-		out.DownSince = b.clock.text(since)
+		out.DownSince = b.clock.Text(since)
 		if out.isDown() {
 			out.Since = out.DownSince
 		}
@@ -424,9 +425,33 @@ func (b builder) operations() (all []Operation) {
 	for _, name := range b.services() {
 		for _, o := range b.state.RunningOperations(name) {
 			if o.Token != "" && o.By != "" {
-				all = append(all, Operation{What: string(o.Kind), Service: string(name), Node: string(o.Node), By: o.By, Since: b.clock.text(o.Began)})
+				all = append(all, Operation{What: string(o.Kind), Service: string(name), Node: string(o.Node), By: o.By, Since: b.clock.Text(o.Began)})
 			}
 		}
 	}
 	return all
+}
+
+// Sorted returns the status with its nodes, hosts and services in natural order, such as n2 before n10.
+func (s Status) Sorted() Status {
+	s.Nodes = slices.SortedFunc(slices.Values(s.Nodes), func(a, b Node) int { return terminal.CompareNames(a.Name, b.Name) })
+	s.Hosts = slices.SortedFunc(slices.Values(s.Hosts), func(a, b Host) int { return terminal.CompareNames(a.Name, b.Name) })
+	s.Services = slices.SortedFunc(slices.Values(s.Services), func(a, b Service) int { return terminal.CompareNames(a.Name, b.Name) })
+	return s
+}
+
+// HasProblem reports whether there is a problem about something, such as "node n1".
+func (s Status) HasProblem(about string) bool {
+	return slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.About == about })
+}
+
+// LinksText returns how many links of the node are up, such as "2 of 2".
+func (n Node) LinksText() string {
+	up := 0
+	for _, link := range n.Links {
+		if link.Up {
+			up++
+		}
+	}
+	return fmt.Sprintf("%d of %d", up, len(n.Links))
 }

@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"strings"
@@ -19,7 +19,7 @@ func TestStatusSaysWhatTheWaitIsFor(t *testing.T) {
 		svc.Grant.Phase, svc.Grant.Wait, svc.StartTimeouts = core.PhaseFailed, wait, []core.NodeName{"b", "a", "b"}
 		svc.Failures = []core.Failure{{At: snapshot.State.Now + 1, Node: "a", Reason: "connection refused"}}
 		snapshot.State.Services["front"] = svc
-		b := builder{state: snapshot.State, facts: snapshot.Facts, clock: newWallClock(snapshot.State.History)}
+		b := builder{state: snapshot.State, facts: snapshot.Facts, clock: NewWallClock(snapshot.State.History)}
 		found := b.serviceProblems(b.service(svc))
 		if len(found) != 1 {
 			t.Fatalf("%+v: got %+v", wait, found)

@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"time"
@@ -6,16 +6,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// wallClock converts cluster time to wall time. It uses the events, which contain both.
-type wallClock struct{ marks []clockMark }
+// WallClock converts cluster time to wall time. It uses the events, which contain both.
+type WallClock struct{ marks []clockMark }
 
 type clockMark struct {
 	at   core.Time
 	wall time.Time
 }
 
-func newWallClock(history []core.Event) wallClock {
-	var c wallClock
+// NewWallClock returns the clock that the events of a history define.
+func NewWallClock(history []core.Event) WallClock {
+	var c WallClock
 	for _, e := range history {
 		if !e.Wall.IsZero() {
 			c.marks = append(c.marks, clockMark{e.At, e.Wall})
@@ -25,7 +26,7 @@ func newWallClock(history []core.Event) wallClock {
 }
 
 // wall returns the wall time of t, or false if there is no event.
-func (c wallClock) wall(t core.Time) (time.Time, bool) {
+func (c WallClock) wall(t core.Time) (time.Time, bool) {
 	if len(c.marks) == 0 {
 		return time.Time{}, false
 	}
@@ -38,8 +39,8 @@ func (c wallClock) wall(t core.Time) (time.Time, bool) {
 	return best.wall.Add(t.Sub(best.at)), true
 }
 
-// text returns the wall time of t as RFC 3339, or "" if it is not known.
-func (c wallClock) text(t core.Time) string {
+// Text returns the wall time of t as RFC 3339, or "" if it is not known.
+func (c WallClock) Text(t core.Time) string {
 	wall, ok := c.wall(t)
 	if !ok || t == 0 {
 		return ""

@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"fmt"
@@ -58,7 +58,7 @@ func (f Finding) Problem() Problem {
 	return Problem{
 		About:   f.Subject.String(),
 		Text:    f.text(f.Title.clause()),
-		Next:    sentences(f.Steps...),
+		Next:    Sentences(f.Steps...),
 		Kind:    f.Kind,
 		Mutable: f.Mutable,
 		finding: &f,
@@ -70,7 +70,7 @@ func (f Finding) text(title string) string {
 	if f.Cause != "" {
 		title += ": " + f.Cause
 	}
-	return sentences(title, f.Effect, f.Evidence)
+	return Sentences(title, f.Effect, f.Evidence)
 }
 
 // Finding returns the parts of a problem. A problem that was not made from a finding has its whole text as the title.
@@ -94,8 +94,8 @@ func (p Problem) StableText() string {
 	return f.text(title.clause())
 }
 
-// sentences joins the parts that are not empty.
-func sentences(parts ...string) string {
+// Sentences joins the parts that are not empty.
+func Sentences(parts ...string) string {
 	isEmpty := func(part string) bool { return part == "" }
 	return strings.Join(slices.DeleteFunc(slices.Clone(parts), isEmpty), ". ")
 }

@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"fmt"
@@ -85,8 +85,8 @@ func fencesForVMs(s *core.State, machine core.NodeName) bool {
 	return s.HasGuard(machine)
 }
 
-// ifSilent returns the wait that a machine would get if its heartbeats stopped now, or nil if none applies.
-func ifSilent(snapshot op.Snapshot, machine core.NodeName) *Verdict {
+// IfSilent returns the wait that a machine would get if its heartbeats stopped now, or nil if none applies.
+func IfSilent(snapshot op.Snapshot, machine core.NodeName) *Verdict {
 	s := &snapshot.State
 	if !fencesForVMs(s, machine) || s.PolicyNeedsPowerOff(machine) {
 		return nil
@@ -101,7 +101,7 @@ func (f Finding) WithVerdict(snapshot op.Snapshot, v *Verdict) Finding {
 	switch {
 	case v == nil:
 	case v.Wait == 0:
-		f.Effect = sentences(f.Effect, "keepone does not power it off, because "+v.Reason)
+		f.Effect = Sentences(f.Effect, "keepone does not power it off, because "+v.Reason)
 	default:
 		until := snapshot.Facts.At.Add(time.Duration(v.Wait * float64(time.Second))).Local().Format("15:04:05 MST")
 		f.Steps = append(slices.Clone(f.Steps),

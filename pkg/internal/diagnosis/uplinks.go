@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"fmt"
@@ -26,15 +26,6 @@ func (b builder) uplinks(node core.NodeName) []Uplink {
 		}
 	}
 	return list
-}
-
-// addressCell returns a service's addresses and VLAN for the table of the status.
-func addressCell(s Service) string {
-	text := terminal.Dash(strings.Join(s.Addresses, " "))
-	if s.VLAN != 0 {
-		text += fmt.Sprintf(" (VLAN %d)", s.VLAN)
-	}
-	return text
 }
 
 // checkPort is the advice for a node that is connected to a network, but perhaps not to the right one.

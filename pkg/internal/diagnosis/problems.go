@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"maps"
@@ -9,8 +9,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// startUnits is the command that starts keepone on a node.
-const startUnits = "`systemctl enable --now keepone-guard keeponed keepone-shutdown`"
+// StartUnits is the command that starts keepone on a node.
+const StartUnits = "`systemctl enable --now keepone-guard keeponed keepone-shutdown`"
 
 // problems returns everything that is wrong, the worst first.
 func (b builder) problems(s Status) []Problem {
@@ -31,7 +31,7 @@ func (b builder) problems(s Status) []Problem {
 			list.Report(b.fenceRank(f, s), b.fenceProblem(f))
 		}
 	}
-	for _, f := range s.features {
+	for _, f := range s.Features {
 		if f.Problems != nil {
 			f.Problems(op.Snapshot{State: b.state, Facts: b.facts}, s, &list)
 		}

@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"cmp"
@@ -34,13 +34,13 @@ type Card struct {
 	Pressing bool `json:"-"`
 	// StopsCluster means that the card explains why nodes and services are down.
 	StopsCluster bool `json:"-"`
+	// StepsSayWait means that the first step tells the operator to wait.
+	StepsSayWait bool `json:"-"`
 
 	problems []Problem
 	causes   []string // the IDs of the cards that are folded into it
 	name     string   // of its node, host, service or resource
 	variant  string   // see Finding.Variant
-	// stepsSayWait means that the first step tells the operator to wait.
-	stepsSayWait bool
 }
 
 // Manual refers to a section of the manual.

@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"slices"
@@ -41,7 +41,7 @@ func TestProbeProblems(t *testing.T) {
 				row.change(&snapshot)
 			}
 			snapshot.Facts.Failing = op.FailedProbes{row.of: {"front": {row.probe}}}
-			b := builder{state: snapshot.State, facts: snapshot.Facts, clock: newWallClock(snapshot.State.History)}
+			b := builder{state: snapshot.State, facts: snapshot.Facts, clock: NewWallClock(snapshot.State.History)}
 			var found Problems
 			b.probeProblems(b.service(snapshot.State.Services["front"]), &found)
 			list := slices.Concat(found[:]...)

@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 		list.Report(at, Finding{
 			Kind: "new", Subject: AboutNode(name),
 			Title: It("has joined, but no heartbeat has arrived from it yet"),
-			Steps: []string{"start keepone on it: " + startUnits},
+			Steps: []string{"start keepone on it: " + StartUnits},
 		})
 	case core.NodeSuspect, core.NodeDown:
 		list.Report(at, b.silentNode(node))
@@ -38,7 +38,7 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 	if b.state.NeedsHuman(name) != "" {
 		list.Report(at, noBMCProblem(node))
 	}
-	if node.BMC != "ready" && node.BMC != "none" && node.BMC != notTried {
+	if node.BMC != "ready" && node.BMC != "none" && node.BMC != NotTried {
 		list.Report(at, bmcProblem(AboutNode(name), node.BMC, b.refusesLogin(name), "a failover from "+node.Name+" may take longer or need you"))
 	}
 }
@@ -102,11 +102,11 @@ func (b builder) silentNode(node Node) Finding {
 		f.Effect = "Other signs: " + signs
 	}
 	if b.facts.View.Nodes[name].OnlyReports {
-		f.Effect = sentences(f.Effect, "The reports of its keeponed still arrive")
+		f.Effect = Sentences(f.Effect, "The reports of its keeponed still arrive")
 		f.Steps = []string{"let its heartbeats through (UDP port 7481 by default)", "Check the guard on it: `systemctl status keepone-guard`"}
 	}
 	if b.onlyStorageCutOff(node) {
-		f.Effect = sentences(f.Effect, "Its storage is cut off, but it may still have power, and may respond at the addresses of services that have moved")
+		f.Effect = Sentences(f.Effect, "Its storage is cut off, but it may still have power, and may respond at the addresses of services that have moved")
 		if node.Spared == nil || node.Spared.Wait == 0 {
 			f.Steps = append(f.Steps, b.powerOffStep(name))
 		}

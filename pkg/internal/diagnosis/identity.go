@@ -1,4 +1,4 @@
-package report
+package diagnosis
 
 import (
 	"fmt"
@@ -10,8 +10,10 @@ import (
 const (
 	identityChecked    = "checked"
 	identityNotChecked = "not checked"
-	notTried           = "not tried"
 )
+
+// NotTried is the state of a BMC, or of its identity, before any node has tested it.
+const NotTried = "not tried"
 
 // identity reports whether another node has verified that the BMC belongs to this node. If none
 // has, it also returns the GUID that the BMC reports.
@@ -23,7 +25,7 @@ func (b builder) identity(name core.NodeName) (is, guid string) {
 	case spec.BMC.GUID != "":
 		return identityChecked, ""
 	}
-	is = notTried
+	is = NotTried
 	for _, by := range b.state.NodeNames() {
 		r := b.facts.View.Nodes[by].Report
 		if r == nil || by == name {

@@ -1,0 +1,8 @@
+// Package diagnosis turns a snapshot of the cluster into a status: what is wrong, why, and what to do. It depends only on
+// its arguments, and prints nothing. Package operate/report exports its types, and renders them.
+//
+//	status.go, state.go  the nodes and services
+//	*problems.go         their problems, as findings
+//	feature.go           what a feature can add
+//	card.go, causes.go   the problems grouped by cause
+package diagnosis
