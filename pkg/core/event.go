@@ -56,9 +56,11 @@ const (
 	EventRepair EventKind = "repair"
 	EventGuests EventKind = "guests" // virtual machines of a lost host run again, or why they do not
 	// most nodes were off at the same time, so that no node knows exactly for how long
-	EventBlackout EventKind = "blackout"
-	EventRoll     EventKind = "roll"  // a roll has begun, finished a node, halted or ended
-	EventPower    EventKind = "power" // the state of a UPS has changed, or keepone reacts to that
+	EventBlackout  EventKind = "blackout"
+	EventAlert     EventKind = "alert" // a problem in the status has lasted for some time
+	EventAlertOver EventKind = "alert-over"
+	EventRoll      EventKind = "roll"  // a roll has begun, finished a node, halted or ended
+	EventPower     EventKind = "power" // the state of a UPS has changed, or keepone reacts to that
 )
 
 // Prefixes of the reasons of EventRoll and EventPower. They are stored, so they must not change.

@@ -56,6 +56,8 @@ var classes = map[core.EventKind]class{
 	core.EventUnmonitored:  classOwn,
 	core.EventMonitored:    classOwn,
 	core.EventUnprotected:  classOwn,
+	core.EventAlert:        classOwn,
+	core.EventAlertOver:    classOwn,
 	core.EventProtected:    classOwn,
 
 	core.EventStorageFence: classSilent, // the message about the host's VMs mentions it
@@ -228,6 +230,10 @@ func (c *collector) ongoing() []note {
 
 // addOwn handles an event that is reported by itself.
 func (c *collector) addOwn(r event.Record) {
+	if alert, isAlert := r.Alert(); isAlert {
+		c.addAlert(r, alert)
+		return
+	}
 	switch r.Kind {
 	case core.EventRequest:
 		c.addRequest(r)
@@ -241,12 +247,6 @@ func (c *collector) addOwn(r event.Record) {
 		c.addMaintenance(r)
 	case core.EventGuests:
 		c.addVMs(r)
-	case core.EventDriverFailed, core.EventUnmonitored, core.EventUnprotected:
-		c.addFault(r)
-	case core.EventDriverWorks, core.EventMonitored, core.EventProtected:
-		c.addEndOfFault(r)
-	case core.EventBackup:
-		c.addBackup(r)
 	default:
 		isDetailOfGrant := r.Kind == core.EventConfig && r.Epoch != 0
 		if !isDetailOfGrant {

@@ -1,6 +1,8 @@
 package notify
 
 import (
+	"cmp"
+
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
@@ -11,6 +13,7 @@ type problemKey struct {
 	node    core.NodeName
 	kind    core.EventKind
 	network bool
+	alert   string // its kind
 }
 
 // problem is what the history says about one problemKey.
@@ -68,38 +71,20 @@ func (c *collector) reportsVMsDown(node core.NodeName) bool {
 	return false
 }
 
-func (c *collector) addBackup(r event.Record) {
-	key := problemKey{service: r.Service, kind: r.Kind}
-	before := c.problems[key]
-	c.problems[key] = problem{newest: r}
-	c.add(r, func() note { return c.write.backup(r, before.newest) })
+func keyOfAlert(r event.Record, alert event.Alert) problemKey {
+	return problemKey{service: r.Service, node: r.Node, alert: alert.Kind}
 }
 
-// faultEndedBy maps each kind of event that ends a fault inside a running front-end to the kind that begins it.
-var faultEndedBy = map[core.EventKind]core.EventKind{
-	core.EventDriverWorks: core.EventDriverFailed,
-	core.EventMonitored:   core.EventUnmonitored,
-	core.EventProtected:   core.EventUnprotected,
-}
-
-// addFault handles an event that begins or changes a fault. A target gets only the newest description.
-func (c *collector) addFault(r event.Record) {
-	key := problemKey{service: r.Service, kind: r.Kind}
-	p, isOpen := c.problems[key]
-	if !isOpen {
-		p.first = r
-	}
-	c.withdraw(p.newest.ID)
-	p.newest = r
-	c.problems[key] = p
-	c.add(r, func() note { return c.write.fault(r) })
-}
-
-// addEndOfFault ends a fault. A target that has not received the fault gets only its end.
-func (c *collector) addEndOfFault(r event.Record) {
-	key := problemKey{service: r.Service, kind: faultEndedBy[r.Kind]}
+// addAlert handles an event that begins, changes or ends an alert. A target gets only the newest one.
+func (c *collector) addAlert(r event.Record, alert event.Alert) {
+	key := keyOfAlert(r, alert)
 	p := c.problems[key]
-	delete(c.problems, key)
 	c.withdraw(p.newest.ID)
-	c.add(r, func() note { return c.write.endOfFault(r, p.first) })
+	if alert.IsOver {
+		delete(c.problems, key)
+		c.add(r, func() note { return c.write.endOfAlert(r, alert, p.first, c.hasReceived(p.first)) })
+		return
+	}
+	c.problems[key] = problem{first: cmp.Or(p.first, r), newest: r}
+	c.add(r, func() note { return c.write.alert(r, alert) })
 }

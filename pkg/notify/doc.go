@@ -16,8 +16,9 @@
 //
 // This package also contains the requests and its part of the status. Below it:
 //
-//	sender    the part in keeponed
-//	notifier  runs keepone-notify, the only program that connects to a target
+//	internal/alerts  adds the events of the problems that features declare
+//	sender           the part in keeponed
+//	notifier         runs keepone-notify, the only program that connects to a target
 //
 // No decision about a service depends on a message. A change of what is sent, or when, needs a test that
 // prints the messages of a scenario.

@@ -32,6 +32,10 @@ type lostVMs struct {
 
 func (g *grouping) addSingle(r event.Record) {
 	w := g.write
+	if alert, isAlert := r.Alert(); isAlert {
+		g.addAlert(r, alert)
+		return
+	}
 	switch r.Kind {
 	case core.EventRequest:
 		g.addRequest(r)
@@ -43,16 +47,6 @@ func (g *grouping) addSingle(r event.Record) {
 		g.addProblem(r)
 	case core.EventResolved:
 		g.resolve(keyOfProblem(r), r)
-	case core.EventDriverFailed, core.EventUnmonitored, core.EventUnprotected:
-		g.beginProblem(problemKey{service: r.Service, kind: r.Kind}, r, w.fault(r))
-	case core.EventDriverWorks, core.EventMonitored, core.EventProtected:
-		g.resolve(problemKey{service: r.Service, kind: faultEndedBy[r.Kind]}, r)
-	case core.EventBackup:
-		if key := (problemKey{service: r.Service, kind: r.Kind}); r.What == event.BackupWorks {
-			g.resolve(key, r)
-		} else {
-			g.beginProblem(key, r, w.backup(r, event.Record{}))
-		}
 	case core.EventVolume:
 		if r.What == event.RestoreDrillFailed {
 			g.begin(IncidentWarning, "Restore drill failed", r).addLine(r, w.sentence(r))
@@ -60,6 +54,14 @@ func (g *grouping) addSingle(r event.Record) {
 			g.begin(IncidentPlanned, "Restore drill passed", r).addLine(r, w.sentence(r))
 		}
 	}
+}
+
+func (g *grouping) addAlert(r event.Record, alert event.Alert) {
+	if alert.IsOver {
+		g.resolve(keyOfAlert(r, alert), r)
+		return
+	}
+	g.beginProblem(keyOfAlert(r, alert), r, g.write.alert(r, alert))
 }
 
 // addRequest adds both events of a request to the incident that it belongs to. An operator's drain is an incident of its own.

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -189,14 +190,15 @@ func line(text string, most int) string {
 	return strings.TrimSuffix(core.Truncate(oneLine(text), most), "…")
 }
 
-// oneLine replaces line breaks and other control characters by spaces.
+// oneLine replaces line breaks and other control characters by spaces, and other unprintable characters as the terminal
+// does. A VM's name could otherwise reverse the text that follows it.
 func oneLine(text string) string {
-	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), isSpaceOrControl), " ")
+	return terminal.Printable(strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), isSpaceOrControl), " "))
 }
 
-// isSpaceOrControl also matches Unicode's line and paragraph separators.
+// isSpaceOrControl also matches Unicode's spaces and separators.
 func isSpaceOrControl(r rune) bool {
-	return r == ' ' || unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp)
+	return unicode.In(r, unicode.Cc, unicode.Z)
 }
 
 // Test returns the message of `keepone notify test`.

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -108,50 +109,23 @@ func (w *writer) beganAt(began event.Record) string {
 	return fmt.Sprintf(" The problem began at %s.", w.clock(began.Wall))
 }
 
-// backup reports that scheduled backups fail, or work again. previous is the last event about them.
-func (w *writer) backup(r, previous event.Record) note {
-	n := newNote(core.SeverityWarning, "Backup failed")
+// alert reports a problem that a feature has declared.
+func (w *writer) alert(r event.Record, alert event.Alert) note {
+	n := newNote(alert.Severity, alert.Title)
 	n.service = r.Service
-	n.card = report.CardID(report.KindBackup, r.Service)
-	n.what = w.sentence(r)
-	n.advice = []string{
-		w.running(),
-		"keepone tries again every 15 minutes. `keepone status` shows the age of the newest backup.",
+	n.card = report.CardID(alert.Kind, cmp.Or(string(r.Service), string(r.Node)))
+	n.what = terminal.WithFullStop(r.Text(w.name(r.Service)))
+	if r.Node == "" { // otherwise the text begins with the name of the node
+		n.what = terminal.Capitalize(n.what)
 	}
-	if r.What == event.BackupWorks {
-		n.markAsResolved(n.what + w.beganAt(previous))
-	}
+	n.advice = []string{w.running(), alert.Advice}
 	return n
 }
 
-// fault reports a fault inside a running front-end.
-func (w *writer) fault(r event.Record) note {
-	n := faultNote(r.Kind, r.Service)
-	n.what = w.name(r.Service) + ": " + terminal.WithFullStop(r.Reason)
-	return n
-}
-
-func (w *writer) endOfFault(r, began event.Record) note {
-	n := faultNote(faultEndedBy[r.Kind], r.Service)
-	n.markAsResolved(w.sentence(r) + w.beganAt(began))
-	return n
-}
-
-func faultNote(kind core.EventKind, service core.ServiceName) note {
-	n := note{service: service}
-	n.setSeverity(core.SeverityWarning)
-	switch kind {
-	case core.EventUnmonitored:
-		n.title = "OpenNebula does not monitor all hosts"
-		n.card = report.CardID(report.KindMonitoring, service)
-		n.advice = []string{fmt.Sprintf("`keepone opennebula setup %s --check` tests each host.", service)}
-	case core.EventUnprotected: // the status has a line about this, but no card that could be muted
-		n.title = "VMs are not protected"
-		n.advice = []string{"`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template."}
-	default:
-		n.title = "A driver of OpenNebula can't start"
-		n.card = report.CardID(report.KindDriver, service)
-		n.advice = []string{"`keepone status` shows how to find the cause."}
-	}
+// endOfAlert reports the end of such a problem. wasReported is set if the target has received its beginning.
+func (w *writer) endOfAlert(r event.Record, alert event.Alert, began event.Record, wasReported bool) note {
+	n := w.alert(r, alert)
+	n.ends = wasReported && n.severity == core.SeverityCritical
+	n.markAsResolved(n.what + w.beganAt(began))
 	return n
 }

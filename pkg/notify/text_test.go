@@ -86,7 +86,7 @@ func TestTexts(t *testing.T) {
 		"a driver fails": {
 			[]core.Event{problem(core.EventDriverFailed, "one", "", "one_tm ends"), problem(core.EventDriverFailed, "one", "", "one_tm ends (and 1 more)")},
 			0, core.SeverityWarning,
-			"Front-end: one_tm ends (and 1 more). `keepone status` shows how to find the cause.",
+			"Front-end: one_tm ends (and 1 more). The front-end runs on n2. `keepone status` shows how to find the cause.",
 		},
 		"the driver works": {
 			[]core.Event{problem(core.EventDriverFailed, "one", "", "one_tm ends"), problem(core.EventDriverWorks, "one", "", "all drivers run again")},
@@ -101,7 +101,7 @@ func TestTexts(t *testing.T) {
 		"a VM is not protected": {
 			[]core.Event{problem(core.EventUnprotected, "one", "", "1 VM would stay down")},
 			0, core.SeverityWarning,
-			"Front-end: 1 VM would stay down. `keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template.",
+			"Front-end: 1 VM would stay down. The front-end runs on n2. `keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template.",
 		},
 		"a VM is protected again": {
 			[]core.Event{problem(core.EventUnprotected, "one", "", "1 VM would stay down"), problem(core.EventProtected, "one", "", "no VM is at risk")},
@@ -111,7 +111,7 @@ func TestTexts(t *testing.T) {
 		"a host is not monitored": {
 			[]core.Event{problem(core.EventUnmonitored, "one", "", "OpenNebula does not monitor n3")},
 			0, core.SeverityWarning,
-			"Front-end: OpenNebula does not monitor n3. `keepone opennebula setup one --check` tests each host.",
+			"Front-end: OpenNebula does not monitor n3. The front-end runs on n2. `keepone opennebula setup one --check` tests each host.",
 		},
 		"drill": {
 			[]core.Event{drill, moved},

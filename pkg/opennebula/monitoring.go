@@ -12,6 +12,19 @@ import (
 // OwnUnmonitored lists the front-ends that do not monitor all of their enabled hosts, as reported by their holders.
 const OwnUnmonitored op.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
 
+// MonitoringAlert is raised by the holder of a front-end that does not monitor all of its enabled hosts.
+var MonitoringAlert = report.Alert{Kind: report.KindMonitoring, Title: "OpenNebula does not monitor all hosts", Check: checkMonitoring}
+
+func checkMonitoring(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {
+	for _, svc := range s.Services {
+		name := core.ServiceName(svc.Name)
+		if svc.State == report.StateRunning {
+			OwnUnmonitored.Of(snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra)[name].addProblem(svc.Name, list)
+		}
+	}
+	return true
+}
+
 // Unmonitored describes the enabled hosts that OpenNebula does not monitor, although keepone knows no reason for that.
 type Unmonitored struct {
 	Count     int
@@ -39,6 +52,11 @@ func MonitoringAdvice(host string) string {
 	return fmt.Sprintf("in the container, `onehost show %s` and /var/log/one/monitor.log show the error. After the repair, `onehost forceupdate %[1]s` restarts the monitoring", host)
 }
 
+// Steps returns what to do. There must be a host.
+func (u Unmonitored) Steps(service string) []string {
+	return []string{fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", service), "Then: " + MonitoringAdvice(u.Hosts[0])}
+}
+
 func (u Unmonitored) addProblem(service string, list *report.Problems) {
 	if len(u.Hosts) == 0 {
 		return
@@ -52,6 +70,6 @@ func (u Unmonitored) addProblem(service string, list *report.Problems) {
 		Title:  report.Fact("%s", u.Headline()),
 		Cause:  u.Reason,
 		Effect: UnmonitoredMeans,
-		Steps:  []string{fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", service), "Then: " + MonitoringAdvice(u.Hosts[0])},
+		Steps:  u.Steps(service),
 	})
 }

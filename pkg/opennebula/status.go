@@ -10,10 +10,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// DriverAdvice explains how to find out why a driver in OwnDrivers can't start.
-const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultrc and run `systemctl restart opennebula`. " +
-	"The driver then writes its error to its log in /var/log/one"
-
 // What the holder of a front-end reports about it, in op.Own.
 const (
 	// OwnRepairs is what is left to repair.
@@ -31,6 +27,7 @@ const (
 var Status = report.Feature{
 	Fields: []report.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []report.Member{Forecasts},
 	Describe: describe, Problems: problems, Print: printLosses, Metrics: []report.Metric{guestsDown},
+	Alerts: []report.Alert{DriverAlert, MonitoringAlert},
 }
 
 func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
@@ -47,12 +44,6 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 				Steps: []string{"`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe"},
 			})
 		}
-		if failed := OwnDrivers.Of(own)[name]; len(failed) > 0 && svc.State == report.StateRunning {
-			list.Report(report.RankAtRisk, driverProblem(name, failed))
-		}
-		if svc.State == report.StateRunning {
-			OwnUnmonitored.Of(own)[name].addProblem(svc.Name, list)
-		}
 		awaitsRepair := snapshot.State.Services[name].Grant.AwaitsRepair()
 		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && (svc.State == report.StateStarting || awaitsRepair) {
 			problem := failedUnitProblem(svc, units)
@@ -68,23 +59,6 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 				Steps: []string{"when a short outage is acceptable: `keepone service restart " + svc.Name + "`"},
 			})
 		}
-	}
-}
-
-// DriverFault describes the drivers in OwnDrivers. It returns "" for none.
-func DriverFault(failed []string) string {
-	if len(failed) == 0 {
-		return ""
-	}
-	return driverProblem("", failed).Problem().Text
-}
-
-func driverProblem(service core.ServiceName, failed []string) report.Finding {
-	return report.Finding{
-		Kind: report.KindDriver, Subject: report.AboutService(service),
-		Title: report.Fact("a driver of OpenNebula can't start, so operations that need it are not carried out"),
-		Cause: andMore(failed[0], len(failed)),
-		Steps: []string{DriverAdvice},
 	}
 }
 

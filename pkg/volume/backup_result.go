@@ -8,7 +8,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -57,10 +56,7 @@ func (r backupResult) command(s *core.State, service core.ServiceName) (core.Com
 	put.Service = service
 	if reason != "" {
 		put.EventKind, put.Reason = core.EventBackup, publicText(reason)
-		put.Facts = event.BackupWorks.Facts()
-		if r.Failure != "" {
-			put.Facts = event.BackupFailed.Facts()
-		}
+		put.Facts = backupFacts(r.Failure != "")
 	}
 	return put, err
 }

@@ -29,6 +29,7 @@ const (
 // Status is this feature's part of a status.
 var Status = report.Feature{
 	ServiceFields: []report.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
+	Alerts: []report.Alert{backupAlert},
 	Metrics: []report.Metric{
 		{Name: "backup_age_seconds", Help: "Age of the newest backup that was read back. Missing if there is none.", Labels: []string{"service"}, Collect: collectAge},
 		{
@@ -60,7 +61,6 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 
 func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 	for _, svc := range s.Services {
-		list.Report(report.RankMinor, backupProblems(svc)...)
 		list.Report(report.RankMinor, spaceProblems(svc)...)
 		list.Report(report.RankAtRisk, snapshotProblems(snapshot, svc)...)
 		list.Report(report.RankAtRisk, shareProblems(snapshot, svc)...)
@@ -217,24 +217,4 @@ func newestBackup(snapshot op.Snapshot, service core.ServiceName, last backupRes
 		out.Time, out.Age = last.Time.UTC().Format(time.RFC3339), max(0, snapshot.Facts.At.Sub(last.Time).Seconds())
 	}
 	return out
-}
-
-// backupProblems reports a schedule whose backups are missing.
-func backupProblems(s report.Service) []report.Finding {
-	b := BackupOf.Of(s.Extra)
-	if b == nil || !b.Late {
-		return nil
-	}
-	f := report.Finding{
-		Kind: report.KindBackup, Subject: report.AboutService(s.Name), Variant: "late",
-		Title: report.It("has no backup"),
-		Steps: []string{"fix the cause, then `keepone volume backup " + s.Name + "`. Without that the schedule tries again within 15 minutes"},
-	}
-	if b.Time != "" {
-		f.Title = report.Its("newest backup is %s old", terminal.Duration(b.Age))
-	}
-	if b.Failure != "" {
-		f.Effect = "The last attempt failed: " + b.Failure
-	}
-	return []report.Finding{f}
 }

@@ -3,6 +3,6 @@
 //
 //	status.go, state.go  the nodes and services
 //	*problems.go         their problems, as findings
-//	feature.go           what a feature can add
+//	feature.go, alert.go what a feature can add
 //	card.go, causes.go   the problems grouped by cause
 package diagnosis

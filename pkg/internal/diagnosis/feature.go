@@ -18,7 +18,8 @@ type Feature struct {
 	Describe              func(op.Snapshot, *Status)
 	// Excludes returns the nodes on which no service would start, each with the reason.
 	Excludes func(op.Snapshot) map[core.NodeName]string
-	Problems func(op.Snapshot, Status, *Problems)
+	Problems func(op.Snapshot, Status, *Problems) // those without a notification of their own
+	Alerts   []Alert
 	// PrintService writes lines below the table of services, and Print a section after the nodes.
 	PrintService func(*terminal.Printer, Service)
 	Print        func(*terminal.Printer, Status)

@@ -33,7 +33,10 @@ func (b builder) problems(s Status) []Problem {
 	}
 	for _, f := range s.Features {
 		if f.Problems != nil {
-			f.Problems(op.Snapshot{State: b.state, Facts: b.facts}, s, &list)
+			f.Problems(b.snapshot(), s, &list)
+		}
+		for _, alert := range f.Alerts {
+			alert.Check(b.snapshot(), s, &list)
 		}
 	}
 	for _, node := range s.Nodes {

@@ -260,6 +260,8 @@ type builder struct {
 	clock WallClock
 }
 
+func (b builder) snapshot() op.Snapshot { return op.Snapshot{State: b.state, Facts: b.facts} }
+
 func (b builder) seenBy() core.NodeName {
 	if b.facts.View.Self != "" {
 		return b.facts.View.Self

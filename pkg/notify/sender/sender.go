@@ -12,6 +12,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
+	"github.com/keepone-ha/keepone/pkg/notify/internal/alerts"
 	"github.com/keepone-ha/keepone/pkg/notify/notifier"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -35,7 +36,8 @@ func Register(d *feature.Daemon) {
 	t.sent = messages.Retry
 	server{d.Requests, t}.handle()
 	d.Own = append(d.Own, messages.AddOwn)
-	d.WhenCurrent(messages.Run)
+	recorder := &alerts.Recorder{Cluster: d.Requests.Cluster, Leads: d.Leads, Facts: d.Requests.Facts, Features: d.Views, Log: d.Log}
+	d.WhenCurrent(messages.Run, recorder.Run)
 }
 
 // member implements notify.Cluster.

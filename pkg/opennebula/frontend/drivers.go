@@ -129,7 +129,7 @@ func (w *DriverWatch) set(name core.ServiceName, failed []string) {
 
 // recordDrivers adds an event to the history if the drivers that can't start have changed.
 func (s *Server) recordDrivers(ctx context.Context, service core.ServiceName, failed []string) {
-	s.recordFault(ctx, service, driverFault, opennebula.DriverFault(failed))
+	s.recordFault(ctx, service, driverFault, opennebula.DriverFault(failed), opennebula.DriverAdvice)
 }
 
 // workDrivers is the work by which a holder checks for OpenNebula drivers that can't start.

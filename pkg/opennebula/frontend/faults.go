@@ -6,6 +6,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // This file adds the start and the end of a fault inside a front-end to the history, from which notifications are sent.
@@ -22,14 +24,15 @@ type storedFault struct {
 
 // faultKind is a kind of fault, with the events that begin and end it.
 type faultKind struct {
+	alert        report.Alert
 	name         string
 	begins, ends core.EventKind
 	over         string // the reason of the recovery event
 }
 
 var (
-	driverFault     = faultKind{"drivers", core.EventDriverFailed, core.EventDriverWorks, "all drivers of OpenNebula run again"}
-	monitoringFault = faultKind{"monitoring", core.EventUnmonitored, core.EventMonitored, "OpenNebula monitors each host that is in use again"}
+	driverFault     = faultKind{opennebula.DriverAlert, "drivers", core.EventDriverFailed, core.EventDriverWorks, "all drivers of OpenNebula run again"}
+	monitoringFault = faultKind{opennebula.MonitoringAlert, "monitoring", core.EventUnmonitored, core.EventMonitored, "OpenNebula monitors each host that is in use again"}
 )
 
 const (
@@ -42,7 +45,7 @@ const (
 
 // recordFault adds an event if a fault has appeared, changed or cleared. An empty text means that there is no fault. The
 // caller repeats the call after each reading, so a failure is only logged.
-func (s *Server) recordFault(ctx context.Context, service core.ServiceName, kind faultKind, text string) {
+func (s *Server) recordFault(ctx context.Context, service core.ServiceName, kind faultKind, text string, steps ...string) {
 	key := string(service) + "/" + kind.name
 	text = core.Truncate(text, core.MaxText)
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
@@ -54,8 +57,10 @@ func (s *Server) recordFault(ctx context.Context, service core.ServiceName, kind
 		put, err := faults.Put(state, key, next)
 		put.Service = service
 		put.EventKind, put.Reason = kind.begins, text
+		put.Facts = kind.alert.Raised(core.SeverityWarning, steps...)
 		if text == "" {
 			put.EventKind, put.Reason = kind.ends, kind.over
+			put.Facts = kind.alert.Over(core.SeverityWarning)
 		}
 		return put, err
 	})

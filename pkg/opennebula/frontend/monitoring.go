@@ -253,7 +253,7 @@ func (s *Server) updateMonitoring(ctx context.Context, service core.ServiceName)
 	found, final := s.monitoring.update(service, hosts, clock.Now(ctx))
 	switch {
 	case found.Count > 0:
-		s.recordFault(ctx, service, monitoringFault, found.Headline()+". "+opennebula.UnmonitoredMeans)
+		s.recordFault(ctx, service, monitoringFault, found.Headline()+". "+opennebula.UnmonitoredMeans, found.Steps(string(service))...)
 	case final: // a new holder must not end a fault that it has only just begun to watch
 		s.recordFault(ctx, service, monitoringFault, "")
 	}

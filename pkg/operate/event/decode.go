@@ -1,6 +1,7 @@
 package event
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -336,4 +337,28 @@ func (r Record) reasonNamesCommand(command string) bool {
 	lastArgument := strings.LastIndex(command, " ") + 1
 	targets, hasSameVerb := strings.CutPrefix(r.command, command[:lastArgument])
 	return hasSameVerb && slices.Contains(strings.Split(targets, ","), command[lastArgument:])
+}
+
+// alertOfKind is Record.Alert for an event without facts.
+func (r Record) alertOfKind() (Alert, bool) {
+	a := Alert{Severity: core.SeverityWarning}
+	switch r.Kind {
+	case core.EventBackup:
+		a.Kind, a.Title = "backup", "Backup failed"
+		a.Advice = "keepone tries again every 15 minutes. `keepone status` shows the age of the newest backup."
+		a.IsOver = r.What == BackupWorks
+	case core.EventDriverFailed, core.EventDriverWorks:
+		a.Kind, a.Title = "driver", "A driver of OpenNebula can't start"
+		a.Advice = "`keepone status` shows how to find the cause."
+		a.IsOver = r.Kind == core.EventDriverWorks
+	case core.EventUnmonitored, core.EventMonitored:
+		a.Kind, a.Title = "monitoring", "OpenNebula does not monitor all hosts"
+		a.Advice = fmt.Sprintf("`keepone opennebula setup %s --check` tests each host.", r.Service)
+		a.IsOver = r.Kind == core.EventMonitored
+	case core.EventUnprotected, core.EventProtected:
+		a.Kind, a.Title = "unprotected", "VMs are not protected"
+		a.Advice = "`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template."
+		a.IsOver = r.Kind == core.EventProtected
+	}
+	return a, a.Kind != ""
 }

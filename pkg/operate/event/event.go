@@ -183,9 +183,9 @@ const (
 func ToneOf(kind core.EventKind) Tone {
 	switch kind {
 	case core.EventFailover, core.EventFailed, core.EventBlocked, core.EventFence, core.EventProblem, core.EventOutage, core.EventBlackout,
-		core.EventDriverFailed, core.EventUnmonitored, core.EventUnprotected:
+		core.EventDriverFailed, core.EventUnmonitored, core.EventUnprotected, core.EventAlert:
 		return Bad
-	case core.EventStarted, core.EventPromoted, core.EventSwitchover, core.EventResolved, core.EventDriverWorks, core.EventMonitored, core.EventProtected:
+	case core.EventStarted, core.EventPromoted, core.EventSwitchover, core.EventResolved, core.EventDriverWorks, core.EventMonitored, core.EventProtected, core.EventAlertOver:
 		return Good
 	case core.EventNode, core.EventContained, core.EventMaintenance, core.EventGuests, core.EventPower:
 		return Notable

@@ -13,6 +13,7 @@ import (
 
 // The parts of a status, and of a fence check.
 type (
+	Alert            = diagnosis.Alert
 	Card             = diagnosis.Card
 	Manual           = diagnosis.Manual
 	Feature          = diagnosis.Feature

@@ -34,7 +34,8 @@ type Event struct {
 	// that is powered off to save the battery, or a cluster shutdown), "driver-failed" (an OpenNebula driver
 	// can't start), "driver-works" (it works again), "unmonitored" (OpenNebula does not monitor an enabled host),
 	// "monitored" (it does again), "unprotected" (VMs would not restart after the loss of their host),
-	// "protected" (they would again)
+	// "protected" (they would again), "alert" (another problem in the status has lasted for some time), "alert-over" (it is
+	// resolved)
 	Kind    string `json:"kind"`
 	Service string `json:"service"`
 	Node    string `json:"node"`

@@ -1,0 +1,180 @@
+// Package alerts adds an event to the history when the finding of a report.Alert has lasted, and when it is over.
+package alerts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+const (
+	interval = 15 * time.Second
+	// roundTimeout covers an election.
+	roundTimeout = 10 * time.Second
+	// A problem that returns within flapWindow must last twice as long each time, so that it does not fill the history.
+	flapWindow   = 24 * time.Hour
+	maxDoublings = 5
+)
+
+// raised contains a row for each alert that is open or has ended recently, by the ID of its card. The next leader continues with it.
+var raised = table.Table[stored]{Name: "alerts"}
+
+type stored struct {
+	Kind     string
+	Service  core.ServiceName `json:",omitempty"`
+	Machine  core.NodeName    `json:",omitempty"`
+	Severity core.Severity    `json:",omitempty"` // empty once it is over
+	Count    int              // how often it was raised
+}
+
+// Recorder watches the alerts while its node is the leader.
+type Recorder struct {
+	Cluster  table.Cluster
+	Leads    func() bool
+	Facts    func(context.Context) op.Facts
+	Features []report.Feature
+	Log      *slog.Logger
+
+	since map[changeKey]core.Time
+}
+
+// change is a difference between a finding and its row.
+type change struct {
+	changeKey
+	after time.Duration // how long it must last
+	row   stored
+	event core.Event
+}
+
+type changeKey struct {
+	card  string
+	isEnd bool
+}
+
+// Run returns when ctx is cancelled.
+func (r *Recorder) Run(ctx context.Context) {
+	for clock.Pause(ctx, interval) == nil {
+		if err := r.round(ctx); err != nil && ctx.Err() == nil {
+			r.Log.Warn("an alert was not added to the history", "err", err)
+		}
+	}
+}
+
+func (r *Recorder) round(ctx context.Context) error {
+	state, _ := r.Cluster.Watch()
+	if !r.Leads() || state.Level < core.LevelPatience { // below that level, events have no facts
+		r.since = nil
+		return nil
+	}
+	ctx, cancel := clock.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	commands, err := r.due(op.Snapshot{State: state, Facts: r.Facts(ctx)})
+	for _, command := range commands {
+		_, refusal := r.Cluster.Propose(ctx, command)
+		err = errors.Join(err, refusal)
+	}
+	return err
+}
+
+// due returns the commands for the changes that have lasted long enough, and for the rows that have expired.
+func (r *Recorder) due(snapshot op.Snapshot) ([]core.SetRow, error) {
+	state, now := &snapshot.State, snapshot.Facts.Now
+	before := r.since
+	r.since = map[changeKey]core.Time{}
+	if !snapshot.Facts.Quorum || !snapshot.Facts.View.Settled {
+		return nil, nil
+	}
+	var commands []core.SetRow
+	status := report.NewStatus(snapshot, r.Features)
+	for _, alert := range status.Alerts() {
+		for _, c := range changesOf(alert, snapshot, status) {
+			r.since[c.changeKey] = cmp.Or(before[c.changeKey], now)
+			if now.Sub(r.since[c.changeKey]) < c.after {
+				continue
+			}
+			command, err := c.command(state)
+			if err != nil {
+				return commands, err
+			}
+			commands = append(commands, command)
+		}
+	}
+	for card, row := range raised.All(state) {
+		_, isReturning := r.since[changeKey{card: card}]
+		if row.Value.Severity == "" && !isReturning && now.Sub(row.At) > flapWindow {
+			commands = append(commands, raised.Remove(state, card))
+		}
+	}
+	return commands, nil
+}
+
+// changesOf returns the findings of an alert that are new or more severe, and those that are over.
+func changesOf(alert report.Alert, snapshot op.Snapshot, status report.Status) []change {
+	if alert.After == 0 {
+		return nil
+	}
+	var found report.Problems
+	isComplete := alert.Check(snapshot, status, &found)
+	rows := raised.All(&snapshot.State)
+	isPresent := map[string]bool{}
+	var changes []change
+	for _, p := range slices.Concat(found[:]...) { // the most severe first
+		card := report.CardID(alert.Kind, p.Finding().Subject.Name)
+		row := rows[card].Value
+		if !isPresent[card] && !row.Severity.AtLeast(p.Severity) {
+			changes = append(changes, beginning(alert, card, row, p))
+		}
+		isPresent[card] = true
+	}
+	for _, card := range slices.Sorted(maps.Keys(rows)) {
+		row := rows[card].Value
+		isOpen := row.Kind == alert.Kind && row.Severity != ""
+		if isOpen && isComplete && !isPresent[card] {
+			changes = append(changes, end(alert, card, row))
+		}
+	}
+	return changes
+}
+
+func beginning(alert report.Alert, card string, last stored, p report.Problem) change {
+	c := change{
+		changeKey: changeKey{card: card}, after: alert.After,
+		row:   stored{Kind: alert.Kind, Severity: p.Severity, Count: last.Count + 1},
+		event: core.Event{Kind: core.EventAlert, Reason: p.StableText(), Facts: alert.Raised(p.Severity, p.Finding().Steps...)},
+	}
+	if last.Severity == "" {
+		c.after <<= min(last.Count, maxDoublings)
+	}
+	if subject := p.Finding().Subject; subject.Kind == report.SubjectService {
+		c.row.Service = core.ServiceName(subject.Name)
+	} else {
+		c.row.Machine = core.NodeName(subject.Name)
+	}
+	return c
+}
+
+func end(alert report.Alert, card string, row stored) change {
+	e := core.Event{Kind: core.EventAlertOver, Reason: fmt.Sprintf("the problem %q is over", alert.Title), Facts: alert.Over(row.Severity)}
+	row.Severity = ""
+	return change{changeKey: changeKey{card: card, isEnd: true}, after: alert.After, row: row, event: e}
+}
+
+func (c change) command(state *core.State) (core.SetRow, error) {
+	put, err := raised.Put(state, c.card, c.row)
+	put.Service, put.Node = c.row.Service, c.row.Machine
+	put.EventKind = c.event.Kind
+	put.Reason = core.Truncate(c.event.Reason, core.MaxText/2)
+	put.Facts = c.event.Facts
+	return put, err
+}

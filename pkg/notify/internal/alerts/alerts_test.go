@@ -1,0 +1,109 @@
+package alerts
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/notify"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+)
+
+// site is a cluster with one declared alert, about the fan of node a.
+type site struct {
+	t        *testing.T
+	snapshot op.Snapshot
+	recorder Recorder
+	received uint64
+
+	rank     report.Rank
+	isBroken bool
+	isSilent bool
+}
+
+func newSite(t *testing.T) *site {
+	s := &site{t: t, snapshot: reporttest.Healthy(), rank: report.RankAtRisk, received: 1}
+	s.snapshot.State.Level, s.snapshot.State.NextID = core.LevelPatience, 1
+	s.snapshot.Facts.View.Settled = true
+	s.snapshot.Facts.View.Voters = s.snapshot.State.NodeNames()
+	s.recorder.Features = []report.Feature{{Alerts: []report.Alert{{Kind: "fan", Title: "A fan has stopped", After: time.Minute, Check: s.checkFan}}}}
+	return s
+}
+
+func (s *site) checkFan(_ op.Snapshot, _ report.Status, list *report.Problems) bool {
+	if s.isBroken && !s.isSilent {
+		list.Report(s.rank, report.Finding{Kind: "fan", Subject: report.AboutNode("a"), Title: report.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
+	}
+	return !s.isSilent
+}
+
+// wantAfter lets time pass, and checks the beginning of the next notification. An empty text means none.
+func (s *site) wantAfter(d time.Duration, want string) {
+	s.t.Helper()
+	for range d / interval {
+		s.snapshot.Facts.Now = s.snapshot.Facts.Now.Add(interval)
+		commands, err := s.recorder.due(s.snapshot)
+		for _, command := range commands {
+			s.snapshot.State, err = core.Apply(s.snapshot.State, core.Entry{At: s.snapshot.Facts.Now, Command: command})
+		}
+		if err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	view := func() core.View { return s.snapshot.Facts.View }
+	m, _ := notify.Next(s.snapshot.State, view, s.snapshot.Facts.Now, core.NotifySpec{Severity: core.SeverityWarning}, notify.Delivery{Event: s.received})
+	s.received = s.snapshot.State.NextID
+	got := strings.TrimSpace(fmt.Sprintln(m.Severity, m.Title, m.Text))
+	if !strings.HasPrefix(got, want) || (want == "") != (got == "") {
+		s.t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+const (
+	justOver = time.Minute + interval
+	warning  = "warning demo: A fan has stopped a: its fan \ufffd1 has stopped. The front-end runs on a. Replace it."
+	resolved = "info demo: Resolved: A fan has stopped"
+)
+
+func TestOneDeclarationGivesTheCardAndBothNotifications(t *testing.T) {
+	s := newSite(t)
+	s.isBroken = true
+	if _, has := report.NewStatus(s.snapshot, s.recorder.Features).Card("fan/a"); !has {
+		t.Error("the status has no card")
+	}
+	s.wantAfter(time.Minute, "")
+	s.wantAfter(interval, warning)
+	s.recorder.since = nil // another node leads
+	s.wantAfter(3*time.Minute, "")
+	s.rank = report.RankServiceDown
+	s.wantAfter(justOver, "critical demo: A fan has stopped")
+	s.isBroken = false
+	s.wantAfter(justOver, resolved)
+}
+
+func TestMissingReportIsNoRecovery(t *testing.T) {
+	s := newSite(t)
+	s.isBroken = true
+	s.wantAfter(justOver, warning)
+	s.isSilent = true
+	s.wantAfter(5*time.Minute, "")
+}
+
+func TestReturningProblemMustLastLonger(t *testing.T) {
+	s := newSite(t)
+	for _, extra := range []time.Duration{0, time.Minute, 3 * time.Minute} {
+		s.isBroken = true
+		s.wantAfter(time.Minute+extra, "")
+		s.wantAfter(interval, warning)
+		s.isBroken = false
+		s.wantAfter(justOver, resolved)
+	}
+	s.snapshot.Facts.Now = s.snapshot.Facts.Now.Add(flapWindow)
+	s.wantAfter(interval, "")
+	s.isBroken = true
+	s.wantAfter(justOver, warning)
+}
