@@ -91,26 +91,46 @@ func (t crushTree) place(rule crushRule, size int) (total int, most map[string]i
 		if i < 0 {
 			continue
 		}
-		hosts, room := t.osdsBelow(t.Nodes[i], p.class, "host"), 0
-		for host, osds := range hosts {
-			onHost := min(p.perHost, osds)
-			room += onHost
-			most[host] += onHost
+		for host, osds := range t.osdsBelow(t.Nodes[i], p.class, "host") {
+			most[host] += min(p.perHost, osds)
 		}
-		if p.domain != "host" && p.domain != "osd" { // racks, …: each has one copy
-			room = min(room, len(t.osdsBelow(t.Nodes[i], p.class, p.domain)))
-		}
-		total += min(p.copies, room)
+		total += min(p.copies, t.fewestCopies(t.Nodes[i], p.class, p.choices))
 	}
 	return min(total, size), most
+}
+
+// fewestCopies returns how many copies a sequence of choices places below a node, if each one picks the smallest buckets.
+func (t crushTree) fewestCopies(node crushNode, class string, choices []choice) int {
+	if len(choices) == 0 {
+		return 1
+	}
+	usable := t.osdsBelow(node, class, choices[0].bucket)
+	var inEach []int
+	for _, n := range t.Nodes {
+		if n.Type == choices[0].bucket && usable[n.Name] > 0 {
+			inEach = append(inEach, t.fewestCopies(n, class, choices[1:]))
+		}
+	}
+	slices.Sort(inEach)
+	sum := 0
+	for _, copies := range inEach[:min(len(inEach), choices[0].count)] {
+		sum += copies
+	}
+	return sum
+}
+
+// choice is a step that picks some buckets of a type.
+type choice struct {
+	bucket string
+	count  int
 }
 
 // placement is what a rule does between take and emit.
 type placement struct {
 	root, class string
-	copies      int    // that it places at most
-	perHost     int    // of them that one host may have
-	domain      string // type of the buckets that have one copy each
+	copies      int // that it places at most
+	perHost     int // of them that one host may have
+	choices     []choice
 }
 
 func (r crushRule) placements(size int) []placement {
@@ -131,7 +151,7 @@ func (r crushRule) placements(size int) []placement {
 			if s.Type == "osd" {
 				p.perHost = number
 			}
-			p.domain = s.Type
+			p.choices = append(p.choices, choice{s.Type, max(0, number)})
 		case s.Op == "emit":
 			p.copies = min(p.copies, left)
 			p.perHost = min(p.perHost, p.copies)

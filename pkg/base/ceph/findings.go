@@ -137,7 +137,7 @@ func (s Survey) speed(nodes []core.NodeSpec, user string) (f Finding, ok bool) {
 	return f, alone > 0
 }
 
-// round returns a duration in whole seconds.
+// round returns a duration in whole seconds, and at least one.
 func round(d time.Duration) string {
-	return fmt.Sprintf("%.0f s", d.Seconds())
+	return fmt.Sprintf("%.0f s", max(d, time.Second).Seconds())
 }

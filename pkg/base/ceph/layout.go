@@ -44,6 +44,8 @@ type Pool struct {
 	MinSize int            // with fewer copies Ceph delays all writes
 	Copies  int            // that the OSDs have room for now
 	OnHost  map[string]int // most copies of the same data that a host has, by its name in the CRUSH map
+	// LeftNow contains the fewest copies that some data would have without a host, while OSDs are down or data is being moved.
+	LeftNow map[string]int `json:",omitempty"`
 }
 
 // daemons are the monitors and OSDs that run on one node.

@@ -111,7 +111,7 @@ func TestPlacements(t *testing.T) {
 		for osd := range 4 {
 			id := host*4 + osd
 			h.Children = append(h.Children, id)
-			tree.Nodes = append(tree.Nodes, crushNode{ID: id, Type: "osd", Class: []string{"ssd", "hdd"}[osd%2], Weight: 1, Reweight: 1, Status: "up"})
+			tree.Nodes = append(tree.Nodes, crushNode{ID: id, Name: fmt.Sprint("osd.", id), Type: "osd", Class: []string{"ssd", "hdd"}[osd%2], Weight: 1, Reweight: 1, Status: "up"})
 		}
 		tree.Nodes = append(tree.Nodes, h)
 	}

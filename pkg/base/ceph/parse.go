@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
+	"strings"
 )
 
 // Question is a command to Ceph's monitors that only reads.
@@ -52,7 +54,8 @@ func Parse(answers map[string][]byte) (Layout, error) {
 			return Layout{}, fmt.Errorf("pool %s has CRUSH rule %d, which Ceph does not list", p.Name, p.Rule)
 		}
 		copies, onHost := tree.place(rules[i], p.Size)
-		l.Pools = append(l.Pools, Pool{Name: p.Name, Size: p.Size, MinSize: p.MinSize, Copies: copies, OnHost: onHost})
+		left := tree.leftNow(rules[i], p.Size, osds.actingSets(p.ID))
+		l.Pools = append(l.Pools, Pool{Name: p.Name, Size: p.Size, MinSize: p.MinSize, Copies: copies, OnHost: onHost, LeftNow: left})
 	}
 	for _, s := range database {
 		appliesToDaemons := s.Section == "global" || s.Section == "mon" || s.Section == "osd"
@@ -109,6 +112,7 @@ func (a addresses) ips() []netip.Addr {
 
 type osdMap struct {
 	Pools []struct {
+		ID      int    `json:"pool"`
 		Name    string `json:"pool_name"`
 		Size    int
 		MinSize int `json:"min_size"`
@@ -120,6 +124,21 @@ type osdMap struct {
 		In     int
 		Public addresses `json:"public_addrs"`
 	}
+	Temporary []struct {
+		Group string `json:"pgid"` // such as 2.1f in pool 2
+		OSDs  []int
+	} `json:"pg_temp"`
+}
+
+// actingSets returns the OSDs of each placement group of a pool that is not served where CRUSH places it.
+func (m osdMap) actingSets(pool int) [][]int {
+	var sets [][]int
+	for _, t := range m.Temporary {
+		if strings.HasPrefix(t.Group, strconv.Itoa(pool)+".") {
+			sets = append(sets, t.OSDs)
+		}
+	}
+	return sets
 }
 
 // osds returns the OSDs that may have data. Those that are out have none after a while.

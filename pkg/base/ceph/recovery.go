@@ -14,7 +14,10 @@ const (
 	// until the next heartbeat, and the reports of two other OSDs to monitors that may just elect a leader.
 	reportTime = 10 * time.Second
 	// electionTime is how long the monitors need for a leader if keepone has them elect one at once.
-	electionTime = 1200 * time.Millisecond
+	electionTime = 600 * time.Millisecond
+	// quickMapChange is how long one change of the maps takes while keepone has lowered paxos_propose_interval, which it
+	// does after a proven loss. With electionTime it fits the benchmark converged.
+	quickMapChange = 50 * time.Millisecond
 	// mapChanges is how often Ceph changes its maps, one change after the other, until the other OSDs take
 	// the writes of those that keepone marked down. It fits failovers with paxos_propose_interval 1 s and
 	// 0.25 s on three nodes with one OSD each.
@@ -35,7 +38,7 @@ type Recovery struct {
 	Unproven time.Duration
 	// ReadLease is the time after the loss for which Ceph waits in that case, because the node's OSDs may still serve reads.
 	ReadLease time.Duration
-	// Never is why Ceph does not respond until the node returns; empty: it does.
+	// Never is why Ceph does not respond until the node returns, or until it has restored missing copies; empty: it does.
 	Never string
 }
 
@@ -57,7 +60,11 @@ func (s Survey) Recovery(node core.NodeSpec) Recovery {
 		if l.reporters(lost) < int(l.value(minReporters)) {
 			osds = l.seconds(reportTimeout)
 		}
-		r.Helped += mapChanges * l.seconds(proposeInterval)
+		mapChange := l.seconds(proposeInterval)
+		if l.hasMonitorsBesideOSDs() {
+			mapChange = min(mapChange, quickMapChange)
+		}
+		r.Helped += mapChanges * mapChange
 		r.Unproven += mapChanges * l.seconds(proposeInterval)
 		r.ReadLease = l.seconds(heartbeatGrace) * readLeasePercent / 100
 		if !s.Access.MarksDown {
@@ -74,6 +81,14 @@ func (s Survey) Recovery(node core.NodeSpec) Recovery {
 	}
 	r.Never = s.blockedWithout(lost)
 	return r
+}
+
+// hasMonitorsBesideOSDs reports whether each monitor runs on a machine with OSDs. keepone can change the settings only of
+// monitors on its nodes.
+func (l Layout) hasMonitorsBesideOSDs() bool {
+	return !slices.ContainsFunc(l.Monitors, func(m Monitor) bool {
+		return len(l.on(core.NodeSpec{Name: core.NodeFromHostName(m.Host), Links: m.At}).osds) == 0
+	})
 }
 
 // reporters returns how many reports of a lost OSD Ceph can count: one for each other host.
@@ -100,6 +115,11 @@ func (s Survey) blockedWithout(lost daemons) string {
 	for _, p := range s.pools() {
 		if left := p.without(lost); left < p.MinSize {
 			return fmt.Sprintf("pool %s would have %s of some data, and its min_size is %d", p.Name, copies(left), p.MinSize)
+		}
+		for _, o := range lost.osds {
+			if left, isLower := p.LeftNow[o.Host]; isLower && left < p.MinSize {
+				return fmt.Sprintf("pool %s is degraded or backfilling, and would have %s of some data; its min_size is %d", p.Name, copies(left), p.MinSize)
+			}
 		}
 	}
 	return ""
