@@ -86,14 +86,14 @@ func fenceCheckCommand(c *console.Console) *cobra.Command {
 		Short: "Test whether each node and host can be fenced",
 		Long: "Every node tests the other nodes' BMCs (login, privilege, power state, identity), and its own permission to cut off " +
 			"storage clients. Nothing is powered off. Run it after you change a BMC, a password or the Ceph user.\n\n" +
-			"The exit code is 1 if a node or a standalone host can't be fenced.",
+			"The exit code is 1 if a node or a standalone host can't be fenced, also for lack of a quorum without it.",
 		Example: "keepone fence check",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		var found op.FenceCheck
 		err := c.QueryAllNodes(cmd.Context(), op.MethodFenceCheck, &found)
-		check := report.NewFenceCheck(found)
+		check := report.NewFenceCheckWithFeatures(found, c.Views)
 		return result{
-			value: check, problems: check.Bad > 0,
+			value: check, problems: check.HasFailed(),
 			text: func(w io.Writer, s terminal.Style) error { return report.FenceCheckText(w, check, s) },
 		}, err
 	})

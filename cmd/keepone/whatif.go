@@ -113,7 +113,7 @@ func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (predic
 		snapshot, err := leaderSnapshot(ctx, c)
 		if err == nil {
 			state = snapshot.State
-			if node := snapshot.State.Spec.Node(q.Node); node != nil {
+			if node := snapshot.State.Spec.Machine(q.Node); node != nil {
 				q.Ceph = survey.Recovery(*node)
 			}
 			prediction, err = report.NewWhatIfWithUnplugged(snapshot, c.Views, q)

@@ -173,6 +173,7 @@ const (
 	ReasonRestartDisabled ReasonKind = "restart-disabled"
 	ReasonMaintenance     ReasonKind = "maintenance"
 	ReasonQuorum          ReasonKind = "quorum"
+	ReasonCeph            ReasonKind = "ceph"
 	ReasonFrontEnd        ReasonKind = "front-end"
 )
 

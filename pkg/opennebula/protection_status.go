@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// Protections is the protection of the VMs of each front-end for which keepone restarts them. Missing if there is none.
+// Protections is the protection of the VMs of each front-end for which keepone restarts them, or should. Missing if there is none.
 const Protections op.Field[[]ProtectionSummary] = "protection"
 
 // OwnProtection contains the newest reading of each front-end, as its holder reports it.
@@ -53,13 +53,18 @@ func ProtectionBasis(s *core.State, service core.ServiceName) string {
 // does not push the lines about a lost host off a small screen.
 var ProtectionStatus = report.Feature{
 	Fields: []report.Member{Protections}, Describe: describeProtection, Print: printProtection, Metrics: protectionMetrics,
+	Tolerance: addTolerance, Alerts: []report.Alert{ProtectionAlert},
 }
 
 func describeProtection(snapshot op.Snapshot, s *report.Status) {
 	var all []ProtectionSummary
 	for _, service := range snapshot.State.ServiceNames() {
-		if _, restarts := Restarts(&snapshot.State, service); restarts {
-			all = append(all, currentProtection(snapshot, service))
+		_, restarts := Restarts(&snapshot.State, service)
+		if !restarts && !NeedsSetup(&snapshot.State, service) {
+			continue
+		}
+		if summary := currentProtection(snapshot, service); restarts || summary.VMs.Wanted() > 0 {
+			all = append(all, summary)
 		}
 	}
 	Protections.Set(&s.Extra, all)
@@ -110,7 +115,7 @@ func (s ProtectionSummary) line(withService bool) string {
 	return s.Text()
 }
 
-// Text returns sentences such as "23 of 25 VMs are protected. The cluster can lose any one host."
+// Text returns sentences such as "23 of 25 VMs are protected. The cluster can't afford to lose n2."
 func (s ProtectionSummary) Text() string {
 	wanted := s.VMs.Wanted()
 	if s.Unknown != "" {
@@ -130,16 +135,13 @@ func (s ProtectionSummary) Text() string {
 		parts = append(parts, fmt.Sprintf("%d not checked yet", s.VMs.Unknown))
 	}
 	text := strings.Join(parts, ", ") + "."
-	isQualified := len(parts) > 1
 	switch {
 	case s.CriticalHosts > len(s.CriticalNames):
 		return fmt.Sprintf("%s The cluster can't afford to lose any of %d hosts.", text, s.CriticalHosts)
 	case s.CriticalHosts > 0:
 		return fmt.Sprintf("%s The cluster can't afford to lose %s.", text, terminal.Names(s.CriticalNames, "or"))
-	case isQualified || s.VMs.Protected == 0:
-		return text
 	}
-	return text + " The cluster can lose any one host."
+	return text
 }
 
 var protectionMetrics = []report.Metric{

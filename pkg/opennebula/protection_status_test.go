@@ -19,7 +19,7 @@ func TestStatusShowsNoOutdatedProtection(t *testing.T) {
 		want      string
 		isCurrent bool
 	}{
-		"current":    {func(*op.Snapshot) {}, "23 of 25 VMs are protected. The cluster can lose any one host.", true},
+		"current":    {func(*op.Snapshot) {}, "23 of 25 VMs are protected.", true},
 		"old":        {func(s *op.Snapshot) { s.Facts.Now = reporttest.At(600) }, "unknown: the last check was 10 min ago.", false},
 		"no reading": {func(s *op.Snapshot) { s.Facts.Own = nil }, "unknown: it has not been checked yet.", false},
 		"no quorum":  {func(s *op.Snapshot) { s.Facts.Quorum = false }, "unknown: the cluster has no quorum.", false},

@@ -226,6 +226,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 	a.peers.Handle(requests.MethodHolder, a.requests.ServeHolder)
 	a.offers = a.register()
 	a.checks.checker.More = a.offers.Checks
+	a.checks.checker.Refresh = a.offers.Refresh
 	a.status = a.newStatus()
 	a.warnIdentity()
 	a.peers.Handle(replica.MethodPropose, a.replica.HandlePropose)

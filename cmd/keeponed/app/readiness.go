@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -31,6 +32,7 @@ type checks struct {
 	machines    *readiness.Machines
 	caches      *readiness.Caches
 	uplinks     *readiness.Uplinks
+	outlook     *readiness.OutlookWatch
 	checker     readiness.Checker
 	survey      func(context.Context) op.Ceph
 	startFailed chan struct{} // 1: check storage now
@@ -64,11 +66,15 @@ func newChecks(a *App) *checks {
 	c.caches = readiness.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
 	c.survey = surveyWith(c.ceph.Survey, a)
 	c.uplinks = readiness.NewUplinksByVLAN(a.file.Name, readiness.LocalNetwork())
+	c.outlook = &readiness.OutlookWatch{
+		Self: a.file.Name, Ceph: c.ceph, Changed: report,
+		Watch: func() (core.State, <-chan struct{}) { return a.replica.Watch() }, Now: func() core.Time { return a.replica.Now() },
+	}
 	c.checker = readiness.Checker{
 		Self: a.file.Name, State: state, Ceph: surveyWith(c.ceph.SurveyForDoctor, a),
 		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) }, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
 		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
-		CephConf: a.file.Ceph.Conf, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device,
+		CephConf: a.file.Ceph.Conf, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device, Features: features.Views,
 	}
 	return c
 }
@@ -116,7 +122,7 @@ func (c *checks) serve(peers *api.Node) {
 // loops returns what runs as long as the daemon.
 func (c *checks) loops(a *App) []func(context.Context) {
 	return []func(context.Context){
-		c.bmcs.Watch, c.caches.Watch, a.removeUnusedProbePorts,
+		c.bmcs.Watch, c.caches.Watch, c.outlook.Run, a.removeUnusedProbePorts,
 		func(ctx context.Context) {
 			c.storage.Watch(ctx, c.startFailed, a.replica.State, func() { wake(a.reportNow) })
 		},

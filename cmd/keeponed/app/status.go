@@ -20,7 +20,7 @@ func (a *App) newStatus() *status.Collector {
 	c := &status.Collector{
 		Self: a.file.Name, Links: a.file.Links, Replica: a.replica, Observer: a.observer, Agent: services{app: a},
 		Voters: a.voters, BMCProblems: a.checks.bmcs.Problems, ClockSynced: readiness.ClockSynced, Leaving: func() bool { return release.ShuttingDown(a.file.RunDir) },
-		Certificate: op.Validity{Node: certificate, CA: ca}, AddOwn: append(a.offers.Own, a.addOwnFacts), AddFacts: a.offers.Manager.AddFacts,
+		Certificate: op.Validity{Node: certificate, CA: ca}, AddOwn: append(a.offers.Own, a.addOwnFacts, a.checks.outlook.AddOwn), AddFacts: a.offers.Manager.AddFacts,
 		Booting: func() []core.ServiceName { return a.agent.Booting() },
 		AskLeader: func(ctx context.Context, leader core.NodeName, facts *op.Facts) error {
 			return a.peers.Call(ctx, leader, status.Method, struct{}{}, facts)

@@ -23,11 +23,13 @@ func (c *Conn) Survey(of storage.Survey) (*ceph.Survey, error) {
 	if found.Layout, err = c.layout(); err != nil {
 		return nil, err
 	}
-	if found.Access.MarksDown, err = c.mayMarkDown(); err != nil {
-		return nil, err
-	}
-	if found.Access.FixesBlocklist, err = c.mayRelist(); err != nil {
-		return nil, err
+	if !of.SkipTrials {
+		if found.Access.MarksDown, err = c.mayMarkDown(); err != nil {
+			return nil, err
+		}
+		if found.Access.FixesBlocklist, err = c.mayRelist(); err != nil {
+			return nil, err
+		}
 	}
 	for _, volume := range of.Volumes {
 		if err := c.surveyVolume(volume, &found); err != nil {

@@ -36,7 +36,7 @@ func (a Alert) Over(severity core.Severity) *core.EventFacts {
 
 // Alerts returns the alerts that apply to a status.
 func (s Status) Alerts() []Alert {
-	var all []Alert
+	all := []Alert{toleranceAlert}
 	for _, f := range s.Features {
 		all = append(all, f.Alerts...)
 	}

@@ -2,7 +2,8 @@
 // its arguments, and prints nothing. Package operate/report exports its types, and renders them.
 //
 //	status.go, state.go  the nodes and services
-//	*problems.go         their problems, as findings
+//	tolerance.go         whether the cluster can lose a machine
+//	*problems.go         the problems, as findings
 //	feature.go, alert.go what a feature can add
 //	card.go, causes.go   the problems grouped by cause
 package diagnosis

@@ -20,6 +20,8 @@ type Feature struct {
 	Excludes func(op.Snapshot) map[core.NodeName]string
 	Problems func(op.Snapshot, Status, *Problems) // those without a notification of their own
 	Alerts   []Alert
+	// Tolerance adds what else would not survive the loss of a machine, or is not known to.
+	Tolerance func(op.Snapshot, Status, *Tolerance)
 	// PrintService writes lines below the table of services, and Print a section after the nodes.
 	PrintService func(*terminal.Printer, Service)
 	Print        func(*terminal.Printer, Status)

@@ -8,15 +8,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
 // FenceCheck is the output of `keepone fence check -o json`. Every node has just tested what it needs to fence the
 // others.
 type FenceCheck struct {
-	Schema int              `json:"schema"`
-	Bad    int              `json:"bad"` // number of nodes and hosts that can't be fenced
-	Nodes  []FenceCheckNode `json:"nodes"`
-	Hosts  []FenceCheckNode `json:"hosts"` // standalone hosts. Only their BMC counts
+	Schema    int              `json:"schema"`
+	Bad       int              `json:"bad"` // number of nodes and hosts that can't be fenced
+	Nodes     []FenceCheckNode `json:"nodes"`
+	Hosts     []FenceCheckNode `json:"hosts"`     // standalone hosts. Only their BMC counts
+	Tolerance Tolerance        `json:"tolerance"` // as in the status
 }
 
 // FenceCheckNode is a node that may have to be fenced.
@@ -51,10 +53,10 @@ type CutOffCheck struct {
 }
 
 // NewFenceCheck returns the FenceCheck for a daemon's response.
-func NewFenceCheck(c op.FenceCheck) FenceCheck {
+func NewFenceCheck(c op.FenceCheck, features []Feature) FenceCheck {
 	b := builder{state: c.Look.State, facts: c.Look.Facts}
 	b.facts.FromFollower = false // every node was queried, even without a leader
-	out := FenceCheck{Schema: Schema, Nodes: []FenceCheckNode{}, Hosts: []FenceCheckNode{}}
+	out := FenceCheck{Schema: Schema, Nodes: []FenceCheckNode{}, Hosts: []FenceCheckNode{}, Tolerance: NewStatus(c.Look, features).Tolerance}
 	for _, name := range b.state.NodeNames() {
 		node := b.fenceCheckNode(name, c.Silent)
 		if !node.CanBeFenced {
@@ -70,6 +72,11 @@ func NewFenceCheck(c op.FenceCheck) FenceCheck {
 		out.Hosts = append(out.Hosts, checked)
 	}
 	return out
+}
+
+// HasFailed reports whether a machine can't be fenced, or no leader would be left to fence it.
+func (c FenceCheck) HasFailed() bool {
+	return c.Bad > 0 || slices.ContainsFunc(c.Tolerance.Gaps, func(gap Gap) bool { return gap.Kind == string(whatif.NoQuorum) })
 }
 
 // fenceCheckHost returns whether a standalone host can be fenced. Only its BMC counts.

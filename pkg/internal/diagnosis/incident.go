@@ -295,25 +295,3 @@ func powerOnText(silent []string, needed int) string {
 	}
 	return fmt.Sprintf("Power on %d of %s.", needed, terminal.Names(silent, "and"))
 }
-
-// survives reports whether every service would run again if one more node were lost.
-func (b builder) survives(s Status) bool {
-	live, voters := 0, b.facts.View.Voters
-	for _, name := range voters {
-		if b.facts.View.CanVote(name) {
-			live++
-		}
-	}
-	return live-1 > len(voters)/2 && !slices.ContainsFunc(s.Services, func(svc Service) bool { return svc.Holder != "" && len(svc.Next) == 0 })
-}
-
-// Risk returns a sentence if the loss of one more node would stop a service, and otherwise "".
-func (s Status) Risk() string {
-	switch {
-	case s.survives || len(s.Services) == 0:
-		return ""
-	case len(s.Services) == 1:
-		return "Another failure would stop the front-end."
-	}
-	return "Another failure would stop services."
-}

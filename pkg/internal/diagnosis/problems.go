@@ -54,6 +54,7 @@ func (b builder) problems(s Status) []Problem {
 			Steps: []string{"if no node has to go back to the older version: `keepone upgrade finalize`"},
 		})
 	}
+	list.addUnexplainedGaps(s.Tolerance)
 	return slices.Concat(list[:]...)
 }
 
@@ -74,9 +75,10 @@ func (b builder) clusterProblems(s Status, list *Problems) {
 			Steps: []string{"find out what these nodes have in common: network, storage or power. `keepone fence NODE` still works"},
 		})
 	}
+	list.Report(RankAtRisk, b.unjoinedProblems(s)...)
 	if len(b.state.Spec.Nodes) == 2 {
 		list.Report(RankAtRisk, Finding{
-			Kind: "two-nodes", Subject: AboutCluster(),
+			Kind: kindTwoNodes, Subject: AboutCluster(),
 			Title: Fact("a cluster of two nodes can't lose one safely"),
 			Cause: "the other one can't know whether the node or the cable has failed",
 			Steps: []string{"add a third node, which may be small: `keepone node add`"},

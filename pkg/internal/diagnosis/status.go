@@ -30,13 +30,12 @@ type Status struct {
 	Requests    []Request    `json:"requests"` // requests that are still running
 	// long operations that are still running, such as a backup. Missing if there are none
 	Operations []Operation `json:"operations,omitempty"`
-	Problems   []Problem   `json:"problems"` // the worst first
-	Cards      []Card      `json:"cards"`    // the same problems grouped by cause, as people see them. The worst first
-	Extra      op.Extra    `json:"-"`        // see Feature
+	Tolerance  Tolerance   `json:"tolerance"` // whether the cluster can lose any one machine now
+	Problems   []Problem   `json:"problems"`  // the worst first
+	Cards      []Card      `json:"cards"`     // the same problems grouped by cause, as people see them. The worst first
+	Extra      op.Extra    `json:"-"`         // see Feature
 
 	Features []Feature `json:"-"` // that have contributed
-
-	survives bool
 }
 
 // Seen says which node collected the status, and when.
@@ -248,8 +247,8 @@ func NewStatus(snapshot op.Snapshot, features []Feature) Status {
 			f.Describe(snapshot, &s)
 		}
 	}
+	s.Tolerance = b.tolerance(s)
 	s.Problems = append(s.Problems, b.problems(s)...)
-	s.survives = b.survives(s)
 	s.Cards = b.cards(s)
 	return s
 }

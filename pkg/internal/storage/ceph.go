@@ -56,4 +56,6 @@ type Up struct {
 // Survey queries where Ceph's daemons and the volumes' data are, and the key's permissions.
 type Survey struct {
 	Volumes []core.VolumeSpec
+	// SkipTrials leaves out the commands that test the key, because each one appears in Ceph's audit log.
+	SkipTrials bool `json:",omitempty"`
 }

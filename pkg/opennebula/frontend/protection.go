@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -45,6 +46,7 @@ func (s *Server) registerProtection(d *feature.Daemon) {
 	requests.Handle(s.Server, opennebula.MethodProtection, api.AccessRead, p.list)
 	d.Peers.Handle(peerProtection, p.servePeer)
 	d.WhenCurrent(p.monitor.Run)
+	d.Refresh = append(d.Refresh, p.refresh)
 	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnProtection.Set(&own.Extra, p.monitor.Readings()) })
 }
 
@@ -52,6 +54,28 @@ func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, 
 	p := &protectionServer{Server: s, surveyCeph: surveyCeph}
 	p.monitor = protection.NewMonitor(protection.Config{Node: s.Node, Cluster: s.Cluster, Read: p.read, HasPlan: hasPlan, Log: s.Log})
 	return p
+}
+
+// refreshTimeout keeps `keepone doctor` quick in a large cloud, where the last regular reading then counts.
+const refreshTimeout = 5 * time.Second
+
+// refresh replaces the readings that the holders have reported by new ones.
+func (p *protectionServer) refresh(ctx context.Context, facts *op.Facts) {
+	ctx, cancel := clock.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	for service, holder := range p.runningFrontEnds() {
+		found, err := p.requestFromHolder(ctx, opennebula.ProtectionRequest{Service: service, OnlyHosts: true})
+		own, hasReported := facts.Own[holder]
+		if err != nil || !hasReported {
+			continue
+		}
+		readings := map[core.ServiceName]opennebula.ProtectionReading{}
+		maps.Copy(readings, opennebula.OwnProtection.Of(own.Extra))
+		readings[service] = opennebula.ProtectionReading{Summary: found.Summary, At: found.At, Basis: found.Basis}
+		own.Extra = maps.Clone(own.Extra) // the leader shares it with other callers
+		opennebula.OwnProtection.Set(&own.Extra, readings)
+		facts.Own[holder] = own
+	}
 }
 
 // list returns a report for each front-end. If a front-end can't be read, its report contains the reason, so that it does

@@ -88,6 +88,8 @@ type Offers struct {
 	Own []func(*op.Own)
 	// Checks are this node's additional checks for `keepone doctor`.
 	Checks []readiness.Check
+	// Refresh lists functions that renew the feature's part of the facts for `keepone doctor`. Each needs its own timeout.
+	Refresh []func(context.Context, *op.Facts)
 	// BeforeStart lists functions that may change the plan of an activation. A failover waits for them.
 	BeforeStart []func(*worker.Plan)
 	// PlannedWork lists functions that report whether a feature has taken machines out of use on purpose.

@@ -15,6 +15,7 @@ import (
 // Names and labels are a public interface. The help strings are also the table in docs/commands.md.
 var (
 	descBuild       = describe("build_info", "Version of keepone on this node. Always 1.", "version", "commit")
+	descTolerance   = describe("tolerance", "1 for the current answer to whether the cluster can lose any one machine: yes, no or unknown.", "answer")
 	descQuorum      = describe("quorum", "1 if the leader has confirmed its quorum for this scrape.")
 	descLeader      = describe("leader", "1 for the leader.", "node")
 	descMaintenance = describe("maintenance", "1 in maintenance mode.")
@@ -54,7 +55,7 @@ type collector struct {
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descBuild, descQuorum, descLeader, descMaintenance, descNode, descHost, descService, descEpoch, descFailovers, descSilence,
+		descBuild, descQuorum, descTolerance, descLeader, descMaintenance, descNode, descHost, descService, descEpoch, descFailovers, descSilence,
 		descPowerOffs, descFences, descBMC, descStorage, descNetwork, descCache, descCacheReads, descCacheDirty, descProbe,
 		descProblems, descCertificate, descLease,
 	} {
@@ -82,6 +83,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	gauge(descMaintenance, report.Number(status.Maintenance != nil))
 	gauge(descFences, float64(openFences(state)))
 	gauge(descPowerOffs, float64(max(0, state.Spec.PowerOffLimit()-len(state.RecentlyPoweredOff(snapshot.Facts.Now)))))
+	for _, answer := range []report.ToleranceAnswer{report.ToleranceYes, report.ToleranceNo, report.ToleranceUnknown} {
+		gauge(descTolerance, report.Number(status.Tolerance.Answer == answer), string(answer))
+	}
 	for _, severity := range core.Severities {
 		gauge(descProblems, float64(countProblems(status.Problems, severity)), string(severity))
 	}

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -27,8 +28,32 @@ type Own struct {
 	// Paused lists the services that its guard has paused. The collector of a status takes them from its heartbeats.
 	Paused []core.ServiceName `json:",omitempty"`
 	// ShuttingDown means that the machine is shutting down, and its services are stopping or have stopped.
-	ShuttingDown bool  `json:",omitempty"`
-	Extra        Extra `json:"-"`
+	ShuttingDown bool `json:",omitempty"`
+	// Ceph is reported by each node that runs a service on Ceph.
+	Ceph  *CephOutlook `json:",omitempty"`
+	Extra Extra        `json:"-"`
+}
+
+// CephOutlook is how Ceph would survive the loss of each machine, in its state at some time.
+type CephOutlook struct {
+	// Recoveries contains the machines that have monitors or OSDs.
+	Recoveries map[core.NodeName]ceph.Recovery `json:",omitempty"`
+	Problem    string                          `json:",omitempty"` // why the query failed
+	At         core.Time                       // when the query began
+	Expires    core.Time
+}
+
+// IsCurrent reports whether the outlook has neither expired, nor missed the loss or return of a node with Ceph on it.
+func (o *CephOutlook) IsCurrent(s *core.State, now core.Time) bool {
+	if o == nil || now > o.Expires {
+		return false
+	}
+	for name := range o.Recoveries {
+		if s.Nodes[name].Since > o.At {
+			return false
+		}
+	}
+	return true
 }
 
 // Validity says when certificates expire, by the wall clock. A zero time means unknown.

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // MethodFindings of the node protocol makes a member check now, and returns its Findings.
@@ -58,6 +59,9 @@ type Checker struct {
 	Monitors     string        // file with the monitors that Ceph has reported
 	Watchdog     string        // device in the node file; empty: none
 	More         []Check       // of features
+	Features     []report.Feature
+	// Refresh lists functions with which features renew their facts for `keepone doctor`.
+	Refresh []func(context.Context, *op.Facts)
 }
 
 // Check is a line of `keepone doctor` about this node, or a function that returns lines about the cluster.

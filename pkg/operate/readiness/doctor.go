@@ -56,7 +56,12 @@ func (c *Checker) Doctor(ctx context.Context) op.Doctor {
 	survey.Go(func() { ofFeatures = c.checkCluster(ctx) })
 	e.facts, e.found, _ = c.askMembers(ctx, e.state)
 	survey.Wait()
+	for _, refresh := range c.Refresh {
+		refresh(ctx, &e.facts)
+	}
 	e.quorum()
+	e.members()
+	e.tolerance(c.Features, layout)
 	for _, name := range e.state.NodeNames() {
 		e.links(name)
 		e.bmc(name)
@@ -129,6 +134,26 @@ func (e *examination) quorum() {
 		problem = "no leader has a quorum, so no service is started or moved: start the missing nodes, or check their links"
 	}
 	e.add("", "quorum", problem, fmt.Sprintf("%s leads", e.facts.Leader))
+}
+
+// members checks that each node of the cluster document has joined.
+func (e *examination) members() {
+	for _, node := range e.state.Spec.Nodes {
+		if _, isMember := e.state.Nodes[node.Name]; !isMember {
+			e.addNeeding(op.NeedsOtherNode, "", "members", string(node.Name)+" is in the cluster document, but has not joined: `keepone status` shows what to do", "")
+		}
+	}
+}
+
+// tolerance adds the verdict of the status, from the results of this examination.
+func (e *examination) tolerance(features []report.Feature, layout op.Ceph) {
+	if layout.Problem == "" && e.facts.Own != nil { // otherwise the holder's outlook counts
+		own := e.facts.Own[e.self]
+		own.Ceph = NewCephOutlook(e.state.Spec, layout, e.facts.Now)
+		e.facts.Own[e.self] = own
+	}
+	status := report.NewStatus(op.Snapshot{State: e.state, Facts: e.facts}, features)
+	e.checks = append(e.checks, report.ToleranceChecks(status.Tolerance)...)
 }
 
 // openPort is what to do if only heartbeats are lost.

@@ -21,24 +21,23 @@ const (
 )
 
 // Survey queries where Ceph's daemons and the services' data are, and which permissions this node's key has. It
-// opens its own connection, because Ceph applies changed caps to new connections only. Only operators' commands
-// call it.
+// opens its own connection, because Ceph applies changed caps to new connections only.
 func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
-	return c.survey(ctx, spec, surveyTimeout)
+	return c.survey(ctx, spec, surveyTimeout, worker.Survey{})
 }
 
 // SurveyForDoctor is like Survey, with a longer timeout for a busy node.
 func (c *Ceph) SurveyForDoctor(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
-	return c.survey(ctx, spec, doctorSurveyTimeout)
+	return c.survey(ctx, spec, doctorSurveyTimeout, worker.Survey{})
 }
 
-func (c *Ceph) survey(ctx context.Context, spec core.Spec, timeout time.Duration) (ceph.Survey, error) {
+func (c *Ceph) survey(ctx context.Context, spec core.Spec, timeout time.Duration, options worker.Survey) (ceph.Survey, error) {
 	if !spec.UsesCeph() {
 		return ceph.Survey{}, nil
 	}
 	ctx, cancel := clock.WithTimeout(ctx, timeout)
 	defer cancel()
-	request := worker.Request{Limit: timeout, Survey: &worker.Survey{}}
+	request := worker.Request{Limit: timeout, Survey: &options}
 	for _, svc := range spec.Services {
 		if storageOf(svc.Volume).inCeph {
 			request.Survey.Volumes = append(request.Survey.Volumes, svc.Volume)

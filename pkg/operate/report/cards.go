@@ -18,7 +18,7 @@ func printCards(p *terminal.Printer, s Status, l layout) {
 				text = terminal.Yellow.Paint("Nothing is wrong, but " + svc.Name + " does not respond yet: it is " + svc.State + ".")
 			}
 		}
-		if len(s.Cards) == 0 {
+		if len(s.Cards) == 0 && (s.Tolerance.Answer != ToleranceNo || s.Maintenance != nil) {
 			p.Line("%s", text)
 		}
 	}
@@ -28,6 +28,19 @@ func printCards(p *terminal.Printer, s Status, l layout) {
 	if l.gone > 0 {
 		p.Line("  … and %d more.", l.gone)
 	}
+	isUrgent := len(s.Cards) > 0 && s.Cards[0].Severity == core.SeverityCritical // the present failure matters more than the next
+	_, hasOwnCard := s.Card(KindTolerance)
+	if !isUrgent && !hasOwnCard && l.short == 0 && len(s.Services) > 0 {
+		printTolerance(p, s.Tolerance)
+	}
+}
+
+func printTolerance(p *terminal.Printer, t Tolerance) {
+	color := terminal.Yellow
+	if t.Answer == ToleranceYes {
+		color = terminal.Green
+	}
+	p.Wrap("", "", color.Paint(terminal.Sentence(t.Text())), 0)
 }
 
 func printCard(p *terminal.Printer, c Card, short, details bool) {

@@ -13,6 +13,9 @@ import (
 
 // The parts of a status, and of a fence check.
 type (
+	Tolerance        = diagnosis.Tolerance
+	ToleranceAnswer  = diagnosis.ToleranceAnswer
+	Gap              = diagnosis.Gap
 	Alert            = diagnosis.Alert
 	Card             = diagnosis.Card
 	Manual           = diagnosis.Manual
@@ -54,6 +57,10 @@ type (
 
 // The kinds, ranks, subjects and states.
 const (
+	ToleranceYes       = diagnosis.ToleranceYes
+	ToleranceNo        = diagnosis.ToleranceNo
+	ToleranceUnknown   = diagnosis.ToleranceUnknown
+	KindTolerance      = diagnosis.KindTolerance
 	KindQuorum         = diagnosis.KindQuorum
 	KindLost           = diagnosis.KindLost
 	KindBMC            = diagnosis.KindBMC
@@ -114,7 +121,12 @@ func CardID[Name ~string](kind string, name Name) string { return diagnosis.Card
 func Number(fact bool) float64 { return diagnosis.Number(fact) }
 
 // NewFenceCheck returns the FenceCheck for a daemon's response.
-func NewFenceCheck(c op.FenceCheck) FenceCheck { return diagnosis.NewFenceCheck(c) }
+func NewFenceCheck(c op.FenceCheck) FenceCheck { return diagnosis.NewFenceCheck(c, nil) }
+
+// NewFenceCheckWithFeatures is NewFenceCheck with the features' part of the Tolerance.
+func NewFenceCheckWithFeatures(c op.FenceCheck, features []Feature) FenceCheck {
+	return diagnosis.NewFenceCheck(c, features)
+}
 
 // AboutCluster returns the subject of a problem of the whole cluster.
 func AboutCluster() Subject { return diagnosis.AboutCluster() }

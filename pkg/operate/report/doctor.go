@@ -27,6 +27,24 @@ type Check struct {
 	Note bool `json:"note,omitempty"`
 }
 
+const toleranceCheck = "loss of a machine"
+
+// ToleranceChecks returns the verdict of a status as lines of `keepone doctor`.
+func ToleranceChecks(t Tolerance) []op.Check {
+	if t.Answer != ToleranceNo {
+		return []op.Check{{What: toleranceCheck, OK: true, Note: t.Answer == ToleranceUnknown, Text: t.Text()}}
+	}
+	var checks []op.Check
+	for _, gap := range t.Gaps {
+		text := gap.Reason + ". " + terminal.Capitalize(gap.Advice)
+		if len(gap.Machines) > 0 {
+			text = "without " + terminal.Names(gap.Machines, "or") + ": " + text
+		}
+		checks = append(checks, op.Check{What: toleranceCheck, Text: text, Needs: op.NeedsOtherNode})
+	}
+	return checks
+}
+
 // NewDoctorReport returns the report for a daemon's response.
 func NewDoctorReport(d op.Doctor) DoctorReport {
 	r := DoctorReport{Schema: Schema, Checks: []Check{}}
@@ -43,9 +61,13 @@ func NewDoctorReport(d op.Doctor) DoctorReport {
 // then notes.
 func DoctorText(w io.Writer, r DoctorReport, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
-	if r.Bad == 0 {
+	isUnknown := slices.ContainsFunc(r.Checks, func(c Check) bool { return c.Name == toleranceCheck && c.Note })
+	switch {
+	case r.Bad == 0 && isUnknown:
+		p.Line("%s", terminal.Yellow.Paint("No check has failed, but it is not known whether a failover would work."))
+	case r.Bad == 0:
 		p.Line("%s", terminal.Green.Paint("Everything that a failover needs works."))
-	} else {
+	default:
 		p.Line("%s", terminal.Red.Paint(fmt.Sprintf("%d of %d checks failed.", r.Bad, len(r.Checks))))
 	}
 	bad := terminal.Printer{Style: style}

@@ -29,11 +29,14 @@ func FenceCheckText(w io.Writer, c FenceCheck, style terminal.Style) error {
 		p.Line("%s", terminal.Red.Paint(fmt.Sprintf("%d of %d nodes and hosts can't be fenced.", c.Bad, len(c.Nodes)+len(c.Hosts))))
 	case c.Bad > 0:
 		p.Line("%s", terminal.Red.Paint(fmt.Sprintf("%d of %d nodes can't be fenced.", c.Bad, len(c.Nodes))))
+	case c.HasFailed():
+		p.Line("%s", terminal.Red.Paint("A lost node could not be fenced, because the others would have no quorum."))
 	case len(c.Hosts) > 0:
 		p.Line("%s", terminal.Green.Paint("Every node that may run a service, and every host, can be fenced."))
 	default:
 		p.Line("%s", terminal.Green.Paint("Every node that may run a service can be fenced."))
 	}
+	printTolerance(&p, c.Tolerance)
 	for _, problem := range diagnosis.FenceCheckProblems(c) {
 		p.Problem(problem, "")
 	}

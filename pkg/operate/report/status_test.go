@@ -158,7 +158,7 @@ func TestRemovedServiceIsHidden(t *testing.T) {
 func TestFenceOfOtherService(t *testing.T) {
 	for target, want := range map[core.ServiceName]string{"front": StateFencing, "both": StateRunning} {
 		snapshot := reporttest.Healthy()
-		snapshot.State.Fences = []core.Fence{{ID: 40, Node: "a", BootID: "boot/a", State: core.FenceRequested, Targets: []core.Target{{Service: target, Epoch: 7}}}}
+		snapshot.State.Fences = []core.Fence{{ID: 40, Attempt: 1, Node: "a", BootID: "boot/a", State: core.FenceRequested, Targets: []core.Target{{Service: target, Epoch: 7}}}}
 		if got := NewStatus(snapshot, nil).Services[0]; got.State != want {
 			t.Errorf("%s is being cut off: front is %s", target, got.State)
 		}

@@ -20,6 +20,7 @@ const (
 // simulation is a cluster in virtual time that has lost a node.
 type simulation struct {
 	loss  Loss
+	tick  time.Duration
 	state core.State
 	// what the leader observes; the part about the lost node changes with time
 	view        core.View
@@ -34,7 +35,7 @@ type simulation struct {
 
 func newSimulation(s core.State, v core.View, now core.Time, loss Loss) *simulation {
 	w := &simulation{
-		loss: loss, state: s, view: cloneView(v), started: max(now, s.Now), pastStarts: map[core.ServiceName]startTimes{},
+		loss: loss, tick: tick, state: s, view: cloneView(v), started: max(now, s.Now), pastStarts: map[core.ServiceName]startTimes{},
 		ceph: cephOutage{waiting: map[core.ServiceName]core.Time{}},
 	}
 	w.now = w.started
@@ -46,9 +47,6 @@ func newSimulation(s core.State, v core.View, now core.Time, loss Loss) *simulat
 		w.bmcProblem = "it has failed too"
 	case loss.Unplugged && !s.HasWorkingOutlets(v, loss.Node):
 		w.bmcProblem = "it has no power either"
-	}
-	for _, name := range s.ServiceNames() {
-		w.pastStarts[name] = medianStartTimes(s.History, name)
 	}
 	return w
 }
@@ -63,9 +61,13 @@ func (w *simulation) elect(leader core.NodeName, after time.Duration) {
 	}
 }
 
-// run simulates until only external events would change anything, or until maxSimulated.
+// run simulates until only external events would change anything, or for maxSimulated plus the time of a start.
 func (w *simulation) run() {
-	for end := w.started.Add(maxSimulated); w.now < end; w.now = w.now.Add(tick) {
+	var slowest time.Duration
+	for _, p := range w.pastStarts {
+		slowest = max(slowest, p.Storage+p.Start+p.Probe)
+	}
+	for end := w.started.Add(maxSimulated + slowest); w.now < end; w.now = w.now.Add(w.tick) {
 		w.updateView()
 		w.updateCeph()
 		before := w.state.NextID

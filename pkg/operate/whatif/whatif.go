@@ -91,6 +91,15 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 		return predictForHost(s, v, now, loss), nil
 	}
 	w := newSimulation(s, v, now, loss)
+	for _, name := range s.ServiceNames() {
+		w.pastStarts[name] = medianStartTimes(s.History, name)
+	}
+	return w.predict(s, v), nil
+}
+
+// predict runs the simulation of a lost node. s and v are from before the loss.
+func (w *simulation) predict(s core.State, v core.View) Prediction {
+	loss := w.loss
 	a := Prediction{BMC: w.bmcProblem, Leader: w.view.Self}
 	if w.view.Self == loss.Node || w.view.Self == "" {
 		w.view.Self = ""
@@ -113,11 +122,11 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 			a.Services = append(a.Services, w.outcome(s, v, name, a))
 		}
 	}
-	return a, nil
+	return a
 }
 
 // predictForHost returns the prediction for a standalone host. It has no vote and holds no service, so all services
-// stay as they are. keepone fences it only if it has a guard.
+// stay as they are, unless Ceph needs it. keepone fences it only if it has a guard.
 func predictForHost(s core.State, v core.View, now core.Time, loss Loss) Prediction {
 	w := newSimulation(s, v, now, loss)
 	a := Prediction{BMC: w.bmcProblem, Leader: v.Self, NodeState: core.NodeDown}
@@ -133,6 +142,7 @@ func predictForHost(s core.State, v core.View, now core.Time, loss Loss) Predict
 			o.Holder, o.Running = g.Node, g.Phase == core.PhaseRunning
 		}
 		o.Candidates, _ = core.Candidates(s, v, w.started, name, o.Holder)
+		o.endUnlessEmpty(w.endReason(""))
 		a.Services = append(a.Services, o)
 	}
 	return a
@@ -178,7 +188,7 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 	for _, step := range a.Steps {
 		e := step.Event
 		isGrant := e.Service == name && e.Kind == core.EventGrant
-		provesLoss := e.Node == w.loss.Node && e.Proof != ""
+		provesLoss := e.Node == w.loss.Node && e.Proof != "" && (o.Proof == "" || e.Proof.Scope() == core.ScopeNode)
 		waitsForPacemaker := managed && o.Held // Pacemaker requests the grant, so the simulation ends with the proof
 		if e.Service == name && e.Kind == core.EventFailover && e.Phases != nil {
 			o.Proof, o.Phases = e.Proof, *e.Phases
@@ -198,11 +208,16 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 	if o.Held && !o.Running {
 		o.Missing = w.waitsFor(svc, a.Halted, o)
 	}
-	if reason := w.endReason(a.Halted); !o.Held && o.Running && reason != "" {
+	o.endUnlessEmpty(w.endReason(a.Halted))
+	return o
+}
+
+// endUnlessEmpty records why a service that runs on another machine than the lost one would go down.
+func (o *Outcome) endUnlessEmpty(reason string) {
+	if !o.Held && o.Running && reason != "" {
 		o.Holder, o.Running = "", false
 		o.Missing = reason
 	}
-	return o
 }
 
 // endReason returns why a service on a node other than the lost one would go down, or "".

@@ -41,6 +41,13 @@ func (v View) allCards() []report.Card {
 	if !hasCard {
 		return v.Status.Cards
 	}
+	isAboutProtection := func(c report.Card) bool { return strings.HasPrefix(c.ID, protectionCardID) }
+	if at := slices.IndexFunc(v.Status.Cards, isAboutProtection); at >= 0 { // the page can add the names and the reasons
+		cards := slices.Clone(v.Status.Cards)
+		cards[at].Title, cards[at].Text = protection.Title, protection.Text
+		cards[at].Steps = protection.Steps
+		return cards
+	}
 	at := slices.IndexFunc(v.Status.Cards, func(c report.Card) bool { return c.Muted != nil || c.Severity == core.SeverityInfo })
 	if at < 0 {
 		at = len(v.Status.Cards)
@@ -56,7 +63,10 @@ func (v View) Cards() []card {
 		out := card{Card: c, Urgency: urgencySoon, Word: "Warning", Offers: v.muteOffers(c), IsHeadline: len(list) == 0 && c.Title == headline}
 		switch kind, _, _ := strings.Cut(c.ID, "/"); kind {
 		case protectionCardID:
-			out.VMs, out.Offers = Query{Show: showUnprotected}.Link(), nil // the status has no such card to mute
+			out.VMs = Query{Show: showUnprotected}.Link()
+			if _, isOfStatus := v.Status.Card(c.ID); !isOfStatus { // there is nothing to mute
+				out.Offers = nil
+			}
 		case report.KindGuests:
 			out.VMs = Query{Show: showDown}.Link()
 		}

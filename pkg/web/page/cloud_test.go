@@ -110,7 +110,7 @@ func TestPageIsNotCalmWhileCephComplains(t *testing.T) {
 	for status, want := range map[string]urgency{"HEALTH_OK": urgencyNone, "HEALTH_WARN": urgencySoon, "HEALTH_ERR": urgencySoon} {
 		v := cloud(t).view(t, Query{})
 		v.Ceph.Status = status
-		if got := v.Statement(); got.Urgency != want || strings.Contains(got.ToDo, "Ceph") != (want != urgencyNone) {
+		if got := v.Statement(); got.Urgency != want || strings.Contains(got.ToDo, "Ceph reports") != (want != urgencyNone) {
 			t.Errorf("%s: %+v", status, got)
 		}
 	}

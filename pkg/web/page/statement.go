@@ -217,6 +217,8 @@ func (v View) toDo() (urgency, string) {
 		return urgencySoon, "Nothing is urgent. " + plural(count[core.SeverityWarning], "problem needs", "problems need") + " attention soon."
 	case v.Roll != nil:
 		return urgencyWait, "This is planned work. You don't have to do anything."
+	case len(cards) == 0 && v.Status.Tolerance.Answer == report.ToleranceNo:
+		return urgencySoon, terminal.Sentence(v.Status.Tolerance.Text())
 	case len(shown) == 0 && v.cephConcern() != "":
 		return urgencySoon, "keepone has found no problem, but " + v.cephConcern() + "."
 	case len(shown) == 1:
@@ -226,7 +228,7 @@ func (v View) toDo() (urgency, string) {
 	case len(cards) > 0:
 		return urgencyNone, "You don't have to do anything now. " + plural(len(cards), "known problem is", "known problems are") + " muted."
 	}
-	return urgencyNone, "Nothing is wrong. You don't have to do anything."
+	return urgencyNone, "Nothing is wrong. You don't have to do anything. " + terminal.Sentence(v.Status.Tolerance.Text())
 }
 
 // cephConcern returns a clause about Ceph's own verdict, or "" unless that is current and bad.

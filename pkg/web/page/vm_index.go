@@ -6,7 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // vmIndex combines the readings of OpenNebula with the status, which is newer and knows which VMs are down.
@@ -35,7 +37,8 @@ type condition int
 const (
 	asRead condition = iota
 	restarted
-	shutDown // by keepone, because of an outage
+	shutDown    // by keepone, because of an outage
+	offWithHost // and excluded from restarts
 	restarting
 	maybeDown
 	down
@@ -100,6 +103,9 @@ func (index *vmIndex) add(reading Reading, v View) {
 	for i := range vms {
 		found := &reading.Report.VMs[i]
 		vms[i] = vm{VMProtection: found, machine: cmp.Or(machines[found.Host], found.Host), isOutdated: isOutdated}
+		if found.Protection == opennebula.ProtectionExcluded && v.isOff(vms[i].machine) { // OpenNebula may not know that yet
+			vms[i].condition = offWithHost
+		}
 		index.all = append(index.all, &vms[i])
 	}
 	each := func(ids []int, change func(*vm)) {
@@ -129,6 +135,13 @@ func (index *vmIndex) add(reading Reading, v View) {
 			each(wait.VMs, func(m *vm) { m.condition, m.waitsFor = max(conditionOfLoss(lost), conditionOfWait(wait)), wait.Reason })
 		}
 	}
+}
+
+// isOff reports whether a machine is proven off.
+func (v View) isOff(machine string) bool {
+	isFencedNode := func(n report.Node) bool { return n.Name == machine && n.State == string(core.NodeFenced) }
+	isFencedHost := func(h report.Host) bool { return h.Name == machine && h.Fenced }
+	return slices.ContainsFunc(v.Status.Nodes, isFencedNode) || slices.ContainsFunc(v.Status.Hosts, isFencedHost)
 }
 
 // shortObstacle returns why no VM of a host can start, or "". The host's card has the whole reason.

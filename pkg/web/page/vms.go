@@ -169,6 +169,8 @@ func (m *vm) stateLabel() label {
 		return label{"may be down", urgencyNow}
 	case restarting:
 		return label{"restarting", urgencyWait}
+	case offWithHost:
+		return label{Text: "off with its host"}
 	case shutDown:
 		return label{"shut down by keepone", urgencyWait}
 	case restarted:
@@ -198,7 +200,7 @@ func (m *vm) targetLabel(target string) label {
 	return label{"stays down", urgencySoon}
 }
 
-// protectionCard returns a card about the VMs that lack protection. The status has only a line about them. It returns false if
+// protectionCard returns a card about the VMs that lack protection. The status only counts them. It returns false if
 // there are none, or if another card explains them.
 func (v View) protectionCard() (report.Card, bool) {
 	const maxGroups = 3
@@ -256,7 +258,7 @@ func namesOrCount(group opennebula.ReasonGroup) string {
 	return group.VMs()
 }
 
-const protectionCardID = "unprotected"
+const protectionCardID = opennebula.KindUnprotected
 
 // explainsProtection reports whether a card is about something that reduces the protection of VMs while it lasts.
 func explainsProtection(c report.Card) bool {

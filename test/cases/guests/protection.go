@@ -33,7 +33,7 @@ func protectionOfGuests(ctx context.Context, s *cloud.Estate) error {
 	if _, err := awaitProtection(ctx, s, map[string]string{"db": "protected", "web": "protected"}); err != nil {
 		return err
 	}
-	if err := s.AwaitOutput(ctx, "status", "2 of 2 VMs are protected. The cluster can lose any one host."); err != nil {
+	if err := s.AwaitOutput(ctx, "status", "The front-end and the VMs would survive the loss of any one machine."); err != nil {
 		return err
 	}
 	stuck, err := s.Create(ctx, holder, "NAME = batch\nKEEPONE_PRIORITY = -1", "NAME = gpu\nPCI = yes", "NAME = scratch\n"+cloud.OnLocalDatastore,

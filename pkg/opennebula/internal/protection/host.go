@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -41,7 +42,7 @@ func (in *Input) assessHost(h Host, obstacle opennebula.FenceObstacle) (*hostLos
 	if isMonitored && !loss.Lost {
 		in.assessPulledPlug(loss, h, obstacle)
 	}
-	if h.Machine.IsNode && len(loss.always) == 0 {
+	if isMonitored && len(loss.always) == 0 {
 		if err := in.assessFrontEnd(loss, machine); err != nil {
 			return nil, err
 		}
@@ -135,21 +136,25 @@ func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.Fe
 	loss.ifUnplugged = because(kind, text, obstacle.Advice(in.Service))
 }
 
-// assessFrontEnd records whether the cluster and the front-end would survive the loss of a node, as `keepone what-if`
+// assessFrontEnd records whether the cluster and the front-end would survive the loss of a machine, as `keepone what-if`
 // predicts it. Without them no VM restarts.
 func (in *Input) assessFrontEnd(loss *hostLoss, node core.NodeName) error {
-	question := whatif.Loss{Node: node, Service: in.Service, Ceph: in.Ceph.Recovery(*in.Snapshot.State.Spec.Node(node))}
+	question := whatif.Loss{Node: node, Service: in.Service, Ceph: in.Ceph.Recovery(*in.Snapshot.State.Spec.Machine(node))}
 	prediction, err := report.NewWhatIfWithUnplugged(in.Snapshot, in.Features, question)
 	if err != nil {
 		return err
 	}
 	advice := fmt.Sprintf("`keepone what-if --lose %s` shows the reason", node)
+	withoutDisks := in.whyDatastoresStop(node)
 	isDown := func(s report.WhatIfService) bool { return s.Missing != "" }
 	switch {
 	case prediction.NoAction != "":
 		loss.always = because(opennebula.ReasonQuorum, "keepone would lose its quorum without "+loss.Name, "bring the missing nodes back, or add a node or a witness")
 	case slices.ContainsFunc(prediction.Services, isDown):
 		loss.always = because(opennebula.ReasonFrontEnd, "OpenNebula itself would be down after the loss of "+loss.Name, advice)
+	case withoutDisks != "":
+		text := fmt.Sprintf("Ceph would accept no writes of VMs without %s, because %s", loss.Name, withoutDisks)
+		loss.always = because(opennebula.ReasonCeph, text, "check `ceph status`, and the size of that pool")
 	case slices.ContainsFunc(prediction.Unplugged.Services, isDown):
 		text := "OpenNebula itself would be down if the plug of " + loss.Name + " were pulled"
 		loss.ifUnplugged = append(loss.ifUnplugged, because(opennebula.ReasonFrontEnd, text, advice)...)
@@ -157,6 +162,17 @@ func (in *Input) assessFrontEnd(loss *hostLoss, node core.NodeName) error {
 	// The cluster can't lose such a node even if the node runs no VM.
 	loss.isCritical = len(loss.always) > 0
 	return nil
+}
+
+// whyDatastoresStop returns why a pool of the datastores would not survive the loss of a machine, or "".
+func (in *Input) whyDatastoresStop(machine core.NodeName) string {
+	survey := in.Ceph
+	survey.Uses = nil
+	setup, _ := opennebula.Restarts(&in.Snapshot.State, in.Service)
+	for _, pool := range setup.Pools {
+		survey.Uses = append(survey.Uses, ceph.Use{Pool: pool})
+	}
+	return survey.Recovery(*in.Snapshot.State.Spec.Machine(machine)).Never
 }
 
 // count adds one of the host's VMs.

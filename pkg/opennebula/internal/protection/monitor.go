@@ -126,7 +126,7 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 	if !m.holds(state, service) {
 		return false
 	}
-	if _, restarts := opennebula.Restarts(state, service); !restarts {
+	if _, restarts := opennebula.Restarts(state, service); !restarts && !opennebula.NeedsSetup(state, service) {
 		return false
 	}
 	last := m.last(service)
@@ -225,7 +225,11 @@ func (m *Monitor) read(ctx context.Context, state *core.State, service core.Serv
 	}
 	next.report = found
 	c := circumstancesOf(state, found.Hosts, m.HasPlan(state))
+	c.needsSetup = opennebula.NeedsSetup(state, service)
 	next.trends, next.report.Summary.AtRisk = nextTrends(last.trends, found.VMs, c, next.began)
+	if next.basis != last.basis && found.Summary.VMs.Protected < found.Summary.VMs.Wanted() { // often only for some seconds
+		next.interval = tick
+	}
 	return next
 }
 

@@ -54,6 +54,7 @@ const (
 type circumstances struct {
 	plannedWork bool
 	lostMachine bool
+	needsSetup  bool // so restarts are not disabled on purpose
 }
 
 // circumstancesOf returns the circumstances of a reading. hasPlan is true during a roll or a power plan.
@@ -82,6 +83,8 @@ func (c circumstances) riskOf(vm opennebula.VMProtection) risk {
 		return undecided
 	case !isExposed:
 		return safe
+	case c.needsSetup:
+		return atRisk
 	case c.plannedWork, hasKind(vm.Reasons, opennebula.ReasonHostLost, opennebula.ReasonRestartDisabled, opennebula.ReasonNotKVM):
 		return undecided
 	case c.lostMachine && !isTiedToHost(vm):
@@ -150,9 +153,11 @@ func noticeCommand(state *core.State, service core.ServiceName, vms []opennebula
 	case len(added) > 0:
 		put.EventKind = core.EventUnprotected
 		put.Reason = warningText(added, earlier)
+		put.Facts = opennebula.ProtectionAlert.Raised(core.SeverityWarning, opennebula.ProtectionAdvice)
 	case len(next.VMs) == 0:
 		put.EventKind = core.EventProtected
 		put.Reason = "the VMs that were reported as unprotected can restart again, or are excluded or deleted"
+		put.Facts = opennebula.ProtectionAlert.Over(core.SeverityWarning)
 	}
 	return put, err
 }

@@ -182,8 +182,8 @@ func TestProtectionOfAVM(t *testing.T) {
 
 func TestSummaryPromisesOnlyWhatHolds(t *testing.T) {
 	for want, change := range map[string]func(*Input){
-		"2 of 2 VMs are protected. The cluster can lose any one host.":       func(*Input) {},
-		"1 of 2 VMs are protected. The cluster can lose any one host.":       waitsFor(opennebula.ReasonPCI),
+		"2 of 2 VMs are protected.":       func(*Input) {},
+		"1 of 2 VMs are protected.":       waitsFor(opennebula.ReasonPCI),
 		"1 of 2 VMs are protected. The cluster can't afford to lose a.":      waitsFor(opennebula.ReasonCapacity),
 		"1 of 2 VMs are protected, 1 only while the host's BMC responds.":    outsideCeph,
 		"0 of 2 VMs are protected, 2 only by the storage fence.":             brokenBMC,

@@ -68,9 +68,10 @@ func Healthy() op.Snapshot {
 		},
 		Facts: op.Facts{
 			Self: "a", Leader: "b", Quorum: true, At: StartTime.Add(15 * time.Minute),
-			View: core.View{Self: "b", Nodes: map[core.NodeName]core.NodeView{
+			View: core.View{Self: "b", Settled: true, Voters: []core.NodeName{"a", "b", "w"}, Nodes: map[core.NodeName]core.NodeView{
 				"a": seen("a", ready), "b": seen("b", ready), "w": seen("w", core.Report{BMCs: tried, DocumentDigest: "d1"}),
 			}},
+			Own:   map[core.NodeName]op.Own{"a": {Ceph: &op.CephOutlook{Expires: At(1e6)}}},
 			BMC:   map[core.NodeName]string{},
 			Links: map[core.NodeName]map[int]time.Duration{"a": links, "b": links, "w": links},
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -40,10 +41,11 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 	return o, err
 }
 
-// unrelated lists the kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates are
-// counted separately.
+// unrelated lists the kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates, the
+// quorum and Ceph are checked separately.
 var unrelated = []string{
 	planned.KindRoll, report.KindBackup, "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
+	report.KindTolerance, opennebula.KindUnprotected,
 }
 
 // problems returns the relevant problems, by a key that is stable while they last.

@@ -1,0 +1,71 @@
+package opennebula
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// KindUnprotected is the kind of problem of a front-end whose VMs would not all restart.
+const KindUnprotected = "unprotected"
+
+// ProtectionAlert is raised by the holder of a front-end, which knows the VMs that it has reported before.
+var ProtectionAlert = report.Alert{Kind: KindUnprotected, Title: "VMs are not protected", Check: checkProtection}
+
+// ProtectionAdvice is what to do about VMs that are not protected.
+const ProtectionAdvice = "`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template"
+
+// NeedsSetup reports whether keepone could restart the VMs of a front-end, and is meant to, but `keepone opennebula setup`
+// has not run in this cluster. That is also the case after a restore into a new cluster.
+func NeedsSetup(s *core.State, service core.ServiceName) bool {
+	spec := s.Spec.Service(service)
+	_, restarts := Restarts(s, service)
+	return spec != nil && !spec.Guests.ByHook && !restarts && slices.ContainsFunc(spec.Probes, IsLogin)
+}
+
+func checkProtection(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {
+	for _, summary := range Protections.Of(s.Extra) {
+		if summary.AtRisk == 0 {
+			continue
+		}
+		list.Report(report.RankAtRisk, report.Finding{
+			Kind: KindUnprotected, Subject: report.AboutService(summary.Service), Variant: KindUnprotected,
+			Title:  report.Complete("%d %s not protected", summary.AtRisk, plural(summary.AtRisk, "VM is", "VMs are")),
+			Effect: plural(summary.AtRisk, "It may stay down if its host fails", "They may stay down if their host fails"),
+			Steps:  []string{protectionAdvice(&snapshot.State, summary)},
+		})
+	}
+	return true
+}
+
+func protectionAdvice(s *core.State, summary ProtectionSummary) string {
+	if NeedsSetup(s, core.ServiceName(summary.Service)) {
+		return "to let keepone restart VMs: `keepone opennebula setup " + summary.Service + "`"
+	}
+	return ProtectionAdvice
+}
+
+// addTolerance adds the VMs to the answer whether the cluster can lose a machine.
+func addTolerance(snapshot op.Snapshot, s report.Status, t *report.Tolerance) {
+	for _, summary := range Protections.Of(s.Extra) {
+		vms := summary.VMs
+		t.CoversVMs = t.CoversVMs || vms.Wanted() > 0
+		t.NeedsBMC = t.NeedsBMC || vms.BMCOnly > 0
+		switch {
+		case summary.Unknown != "":
+			t.Unknown = cmp.Or(t.Unknown, "VM protection is unknown, because "+summary.Unknown)
+		case vms.Unknown > 0:
+			t.Unknown = cmp.Or(t.Unknown, fmt.Sprintf("the protection of %d %s is unknown", vms.Unknown, plural(vms.Unknown, "VM", "VMs")))
+		}
+		if vms.Unprotected > 0 {
+			t.Gaps = append(t.Gaps, report.Gap{
+				Kind: "vms", Machines: []string{}, Advice: protectionAdvice(&snapshot.State, summary),
+				Reason: fmt.Sprintf("%d %s", vms.Unprotected, plural(vms.Unprotected, "VM would not survive the loss of its host", "VMs would not survive the loss of their host")),
+			})
+		}
+	}
+}

@@ -1,0 +1,87 @@
+package report
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+)
+
+func withoutWitness(s *op.Snapshot) {
+	delete(s.State.Nodes, "w")
+	delete(s.Facts.View.Nodes, "w")
+	s.Facts.View.Voters = []core.NodeName{"a", "b"}
+}
+
+func withCeph(o op.CephOutlook) func(*op.Snapshot) {
+	return func(s *op.Snapshot) { s.Facts.Own["a"] = op.Own{Ceph: &o} }
+}
+
+func TestAllCommandsGiveOneAnswer(t *testing.T) {
+	now := reporttest.At(900)
+	backfill := map[core.NodeName]ceph.Recovery{"b": {Never: "pool rbd is backfilling"}}
+	for name, c := range map[string]struct {
+		change  func(*op.Snapshot)
+		want    ToleranceAnswer
+		says    string
+		problem string // its kind
+	}{
+		"healthy":                     {func(*op.Snapshot) {}, ToleranceYes, "would survive the loss of any one machine", ""},
+		"a node has not joined":       {withoutWitness, ToleranceNo, "would not survive the loss of a or b", "unjoined"},
+		"a member has no vote":        {func(s *op.Snapshot) { s.Facts.View.Voters = []core.NodeName{"a", "b"} }, ToleranceNo, "a or b", KindTolerance},
+		"only the BMC counts":         {func(s *op.Snapshot) { s.State.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff} }, ToleranceYes, "only if its BMC", ""},
+		"Ceph needs a node":           {withCeph(op.CephOutlook{Recoveries: backfill, At: now, Expires: now}), ToleranceNo, "the loss of b", KindTolerance},
+		"Ceph was read before a boot": {withCeph(op.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{"b": {}}, Expires: now}), ToleranceUnknown, "not been checked", ""},
+		"Ceph was read long ago":      {withCeph(op.CephOutlook{}), ToleranceUnknown, "not been checked", ""},
+		"Ceph does not respond":       {withCeph(op.CephOutlook{Problem: "timeout", Expires: now}), ToleranceUnknown, "timeout", ""},
+		"maintenance mode":            {func(s *op.Snapshot) { s.State.Maintenance = core.Maintenance{On: true, End: 2 * now} }, ToleranceNo, "the loss of a", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			snapshot := reporttest.Healthy()
+			snapshot.Facts.Now = now
+			c.change(&snapshot)
+			status := NewStatus(snapshot, nil)
+			if got := status.Tolerance; got.Answer != c.want || !strings.Contains(got.Text(), c.says) {
+				t.Errorf("got %s (%s), want %s (%s)", got.Answer, got.Text(), c.want, c.says)
+			}
+			kinds := ""
+			for _, p := range status.Problems {
+				kinds += p.Kind
+			}
+			if kinds != c.problem {
+				t.Errorf("got the problems %q, want %q", kinds, c.problem)
+			}
+			var doctor bytes.Buffer
+			if err := DoctorText(&doctor, NewDoctorReport(op.Doctor{Checks: ToleranceChecks(status.Tolerance)}), terminal.Style{}); err != nil {
+				t.Fatal(err)
+			}
+			if isContent := strings.HasPrefix(doctor.String(), "Everything"); isContent != (c.want == ToleranceYes) {
+				t.Errorf("doctor says: %s", &doctor)
+			}
+			if got := NewFenceCheck(op.FenceCheck{Look: snapshot}).Tolerance.Answer; got != c.want {
+				t.Errorf("the fence check says %s", got)
+			}
+		})
+	}
+}
+
+func TestNodeThatHasNotJoinedFailsTheFenceCheckAndAlerts(t *testing.T) {
+	snapshot := reporttest.Healthy()
+	withoutWitness(&snapshot)
+	if !NewFenceCheck(op.FenceCheck{Look: snapshot}).HasFailed() {
+		t.Error("the fence check passes")
+	}
+	var found Problems
+	status := NewStatus(snapshot, nil)
+	for _, alert := range status.Alerts() {
+		alert.Check(snapshot, status, &found)
+	}
+	if got := len(found[RankAtRisk]); got != 1 {
+		t.Errorf("got %d alerts, want 1", got)
+	}
+}
