@@ -29,6 +29,10 @@ type HostAddresses struct {
 	Addresses []netip.Addr `json:",omitempty"` // of its clients as Ceph sees them, sorted
 	// Obstacle is set if the check has found that a storage fence would not work.
 	Obstacle FenceObstacle `json:",omitzero"`
+	// Mismatch is the result of the last comparison of the machine's VMs with their clients in Ceph, in any boot.
+	Mismatch FenceObstacle `json:",omitzero"`
+	// Observers have watched a disk without a lock beside the VM's own client, as rbd-mirror or a backup server does.
+	Observers []netip.Addr `json:",omitempty"`
 }
 
 // StorageFence is the state of one storage fence.

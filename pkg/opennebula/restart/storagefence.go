@@ -140,7 +140,7 @@ func (r *Restarter) requestStorageFences(ctx context.Context, state *core.State,
 
 func (r *Restarter) requestStorageFence(ctx context.Context, state *core.State, s *inventory, l *loss, p plan) error {
 	m := l.host.machine
-	vms, err := r.vmsToFence(ctx, s, l.host, p)
+	vms, err := r.vmsToFence(ctx, s, l, p)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,8 @@ func (r *Restarter) requestStorageFence(ctx context.Context, state *core.State, 
 }
 
 // vmsToFence returns the VMs that may have a process on a host, without those that its fence has dealt with.
-func (r *Restarter) vmsToFence(ctx context.Context, s *inventory, h *host, p plan) ([]storagefence.VM, error) {
+func (r *Restarter) vmsToFence(ctx context.Context, s *inventory, l *loss, p plan) ([]storagefence.VM, error) {
+	h := l.host
 	isUnread := func(vm oned.VM) bool {
 		_, isRead := s.Details[vm.ID]
 		mayBeThere := vm.HostID == h.ID || vmstate.OfListed(vm).Phase == vmstate.Migrating
@@ -196,10 +197,18 @@ func (r *Restarter) vmsToFence(ctx context.Context, s *inventory, h *host, p pla
 	for _, vm := range opennebula.SortedSet(ids) {
 		isDealtWith := h.machine.IsCutOff() && (h.machine.Fence.Covers(vm) || slices.Contains(h.machine.Fence.Foreign, vm))
 		if !isDealtWith {
-			vms = append(vms, s.fenceVM(vm, h))
+			one := s.fenceVM(vm, h)
+			one.EndedWithBoot = l.hasEndedWithBoot(s, s.Details[vm])
+			vms = append(vms, one)
 		}
 	}
 	return vms, nil
+}
+
+// hasEndedWithBoot reports whether the loss is a reboot, and the VM was last started before it (I3).
+func (l *loss) hasEndedWithBoot(s *inventory, d oned.Details) bool {
+	isIdle := d.State == oned.StateActive && (d.LCM == oned.LCMRunning || d.LCM == oned.LCMUnknown)
+	return l.Booted && isIdle && vmstate.RunsSince(d, d.Last()).Before(s.earliestWall(l.Times.Heard))
 }
 
 // mayRunOn reports whether the history of a VM allows that it has a process on the host.

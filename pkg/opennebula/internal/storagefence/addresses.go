@@ -18,8 +18,8 @@ import (
 // blocklist. So the addresses of a host are those of its routes to the monitors. The watchers of its running VMs confirm them.
 
 const (
-	// sampleSize is the number of VMs whose watchers are compared with the addresses of their host.
-	sampleSize = 16
+	// maxObservers limits the size of a row.
+	maxObservers = 16
 	// secondOpinionAfter races a VM that is starting or stopping, and so has no watcher.
 	secondOpinionAfter = 5 * time.Second
 )
@@ -57,7 +57,8 @@ func (k *Keeper) checkAddresses(ctx context.Context, machine core.NodeName, host
 func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine core.NodeName, host Host) (opennebula.HostAddresses, error) {
 	ctx, cancel := clock.WithTimeout(ctx, 2*cephTimeout)
 	defer cancel()
-	found := opennebula.HostAddresses{Boot: opennebula.BootOf(state, machine)}
+	old, _ := opennebula.CephAddresses.Get(state, string(machine))
+	found := opennebula.HostAddresses{Boot: opennebula.BootOf(state, machine), Mismatch: lastMismatch(old.Value), Observers: old.Value.Observers}
 	own, err := k.addressesOf(ctx, host)
 	if err != nil {
 		return found, err
@@ -73,16 +74,15 @@ func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine c
 		found.Obstacle = inherited
 		return found, nil
 	}
-	var watching []netip.Addr
 	err = k.Ceph.CheckPermissions(ctx, opennebula.Pools(state))
 	if err == nil {
-		watching, found.Obstacle, err = k.compareWatchers(ctx, host, slices.Concat(own.Local, own.Sources))
+		err = k.compareClients(ctx, state, host, slices.Concat(own.Local, own.Sources), &found)
 	}
 	if refused := obstacleOf(err); refused.Kind == opennebula.FenceNoPermission {
 		found.Obstacle = refused
 		return found, nil
 	}
-	found.Addresses = addressSet(found.Addresses, watching)
+	found.Obstacle = found.Mismatch
 	return found, err
 }
 
@@ -97,34 +97,51 @@ func (k *Keeper) addressesOf(ctx context.Context, host Host) (libvirt.Addresses,
 	return host.Addresses(ctx, monitors)
 }
 
-// compareWatchers returns the local addresses from which the host's VMs watch their images. It returns an obstacle if the
-// host has such VMs, and Ceph sees none of them at a local address.
-func (k *Keeper) compareWatchers(ctx context.Context, host Host, local []netip.Addr) ([]netip.Addr, opennebula.FenceObstacle, error) {
-	copies, _ := host.Copies(ctx) // without libvirt there is nothing to compare, as without VMs
+// lastMismatch also reads the row of a version that stored a mismatch only as the obstacle.
+func lastMismatch(row opennebula.HostAddresses) opennebula.FenceObstacle {
+	if row.Obstacle.Kind == opennebula.FenceUnknownAddress || row.Obstacle.Kind == opennebula.FenceOtherCluster {
+		return row.Obstacle
+	}
+	return row.Mismatch
+}
+
+// compareClients adds what Ceph shows about the clients of the host's VMs to found. Without VMs or without libvirt there is
+// nothing to compare, and the last result stays.
+func (k *Keeper) compareClients(ctx context.Context, state *core.State, host Host, local []netip.Addr, found *opennebula.HostAddresses) error {
+	copies, _ := host.Copies(ctx)
 	var images []string
-	for _, c := range copies[:min(len(copies), sampleSize)] {
+	for _, c := range copies {
 		images = append(images, c.Images...)
 	}
 	if len(images) == 0 {
-		return nil, opennebula.FenceObstacle{}, nil
+		return nil
 	}
 	clients, err := k.Ceph.Clients(ctx, images, false)
 	if err != nil {
-		return nil, opennebula.FenceObstacle{}, err
+		return err
 	}
+	known := knownAddressesOf(state)
 	var watching []netip.Addr
-	obstacle := opennebula.FenceObstacle{Kind: opennebula.FenceOtherCluster, Detail: images[0]}
+	found.Mismatch = opennebula.FenceObstacle{Kind: opennebula.FenceOtherCluster, Detail: images[0]}
 	for _, image := range images {
+		own := clientsAt(local, clients[image].Watchers)
 		for _, watcher := range clients[image].Watchers {
-			if ip := ceph.ClientIP(watcher); slices.Contains(local, ip) {
+			switch ip := ceph.ClientIP(watcher); {
+			case slices.Contains(own, watcher):
 				watching = append(watching, ip)
-			} else {
-				obstacle = unknownAddress(watcher, image)
+			case len(own) == 0 || slices.Contains(clients[image].Owners, watcher):
+				found.Mismatch = unknownAddress(watcher, image)
+			case len(known.owners[ip]) == 0 && !slices.Contains(found.Observers, ip):
+				found.Observers = append(found.Observers, ip)
 			}
 		}
 	}
-	if len(watching) > 0 {
-		return watching, opennebula.FenceObstacle{}, nil
+	if len(watching) == 0 {
+		return nil
 	}
-	return nil, obstacle, nil
+	found.Addresses = addressSet(found.Addresses, watching)
+	found.Observers = found.Observers[max(0, len(found.Observers)-maxObservers):]
+	known.observers = append(known.observers, found.Observers...)
+	found.Mismatch = known.stranger(images, clients, local)
+	return nil
 }

@@ -25,10 +25,10 @@ type coverage struct {
 // host's other VMs are then covered only if Ceph shows them at a blocked address.
 func coverageOf(r *record, vms []VM, clients map[string]ceph.ImageClients) coverage {
 	c := coverage{block: ceph.HostBlock{Addresses: r.ownAddresses()}}
-	owners := opennebula.AddressOwners(&r.state)
+	known := knownAddressesOf(&r.state)
 	uses := map[int]diskUse{}
 	for _, vm := range vms {
-		use := vm.diskUse(clients, r.Addresses, owners)
+		use := vm.diskUse(clients, r.Addresses, known)
 		if slices.Contains(r.VMs, vm.ID) { // a client elsewhere is its new copy
 			use = diskUse{inside: use.inside}
 		}
@@ -78,9 +78,9 @@ type diskUse struct {
 	unexplained opennebula.FenceObstacle // names a client elsewhere that may be the VM's old copy
 }
 
-func (vm VM) diskUse(clients map[string]ceph.ImageClients, fenced []netip.Addr, owners map[netip.Addr][]core.NodeName) diskUse {
+func (vm VM) diskUse(clients map[string]ceph.ImageClients, fenced []netip.Addr, known knownAddresses) diskUse {
 	isOn := func(machines []core.NodeName, client string) bool {
-		return slices.ContainsFunc(owners[ceph.ClientIP(client)], func(m core.NodeName) bool { return slices.Contains(machines, m) })
+		return slices.ContainsFunc(known.owners[ceph.ClientIP(client)], func(m core.NodeName) bool { return slices.Contains(machines, m) })
 	}
 	var use diskUse
 	for _, image := range vm.Images {
@@ -89,11 +89,12 @@ func (vm VM) diskUse(clients map[string]ceph.ImageClients, fenced []netip.Addr, 
 	if vm.IsNew || !vm.isInCluster(clients) { // any host may be creating or mirroring its images
 		return use
 	}
+	use.unexplained = known.stranger(vm.Images, clients, fenced)
 	for _, image := range vm.Images {
 		found := clients[image]
 		candidates := found.Owners
 		if len(use.inside) == 0 { // a copy that has not written yet has no lock
-			candidates = slices.Concat(found.Owners, found.Watchers)
+			candidates = known.possibleWriters(found)
 		}
 		for _, client := range candidates {
 			switch {
@@ -106,4 +107,41 @@ func (vm VM) diskUse(clients map[string]ceph.ImageClients, fenced []netip.Addr, 
 		}
 	}
 	return use
+}
+
+// knownAddresses is what keepone knows about the addresses of Ceph's clients.
+type knownAddresses struct {
+	owners    map[netip.Addr][]core.NodeName
+	observers []netip.Addr // that any machine has found, because VMs move
+}
+
+func knownAddressesOf(state *core.State) knownAddresses {
+	known := knownAddresses{owners: opennebula.AddressOwners(state)}
+	for _, row := range opennebula.CephAddresses.All(state) {
+		known.observers = append(known.observers, row.Value.Observers...)
+	}
+	return known
+}
+
+// possibleWriters returns the clients of an image, except the observers that have no lock.
+func (k knownAddresses) possibleWriters(found ceph.ImageClients) []string {
+	isObserver := func(client string) bool {
+		ip := ceph.ClientIP(client)
+		return slices.Contains(k.observers, ip) && len(k.owners[ip]) == 0
+	}
+	return slices.Concat(found.Owners, slices.DeleteFunc(slices.Clone(found.Watchers), isObserver))
+}
+
+// stranger returns an obstacle for a possible writer at the address of no known machine, because the host may use that address,
+// and a fence would miss it (I3). The check in advance and the fence both use this rule.
+func (k knownAddresses) stranger(images []string, clients map[string]ceph.ImageClients, own []netip.Addr) opennebula.FenceObstacle {
+	for _, image := range images {
+		for _, client := range k.possibleWriters(clients[image]) {
+			ip := ceph.ClientIP(client)
+			if !clients[image].Missing && !slices.Contains(own, ip) && len(k.owners[ip]) == 0 {
+				return unknownAddress(client, image)
+			}
+		}
+	}
+	return opennebula.FenceObstacle{}
 }

@@ -55,6 +55,8 @@ type VM struct {
 	CanMove bool
 	// IsNew means that OpenNebula is still creating its images, and has never started it.
 	IsNew bool
+	// EndedWithBoot means that the machine has booted since OpenNebula last started the VM.
+	EndedWithBoot bool
 	// MayRunOn lists the machines on which it may have a process now, as during a migration. The restart rules each of them
 	// out before it starts the VM.
 	MayRunOn []core.NodeName
@@ -74,7 +76,7 @@ func (f Fencer) Fence(ctx context.Context, request Request) opennebula.FenceObst
 	if r.IsProven() {
 		return obstacleOf(f.extend(ctx, r, request.VMs))
 	}
-	if known := f.knownObstacle(r); known.Exists() {
+	if known := f.knownObstacle(r, request.VMs); known.Exists() {
 		return known
 	}
 	if r.mayHaveCommandInFlight(opennebula.FenceUnblocking) { // I3: that command would remove the new entries
@@ -99,15 +101,29 @@ func (f Fencer) Fence(ctx context.Context, request Request) opennebula.FenceObst
 }
 
 // knownObstacle returns what the last check of the machine has found, unless it does not matter now.
-func (f Fencer) knownObstacle(r *record) opennebula.FenceObstacle {
+func (f Fencer) knownObstacle(r *record, vms []VM) opennebula.FenceObstacle {
 	known := opennebula.FenceObstacles(&r.state, f.Service)[r.machine]
 	switch {
 	case known.Kind == opennebula.FenceNoPermission: // it may have been granted since, and is tested again
 		return opennebula.FenceObstacle{}
 	case known.Kind == opennebula.FenceUnchecked && r.IsActive(): // it has booted, and has not been used since its last fence
 		return opennebula.FenceObstacle{}
+	case known.Kind == opennebula.FenceUnchecked && r.mayUseEarlierAddresses(vms):
+		return opennebula.FenceObstacle{}
 	}
 	return known
+}
+
+// mayUseEarlierAddresses reports whether the addresses of an earlier boot are enough, because the machine has died again before
+// any VM was started there (I3).
+func (r *record) mayUseEarlierAddresses(vms []VM) bool {
+	row, _ := opennebula.CephAddresses.Get(&r.state, string(r.machine))
+	owners := opennebula.AddressOwners(&r.state)
+	isShared := func(address netip.Addr) bool {
+		return slices.ContainsFunc(owners[address], func(owner core.NodeName) bool { return owner != r.machine })
+	}
+	isUsable := len(row.Value.Addresses) > 0 && !lastMismatch(row.Value).Exists() && !slices.ContainsFunc(row.Value.Addresses, isShared)
+	return isUsable && !slices.ContainsFunc(vms, func(vm VM) bool { return !vm.EndedWithBoot })
 }
 
 // begin replaces the record by a new fence, without a commit. It keeps what an unfinished one still has to clean up.
@@ -144,9 +160,6 @@ func (f Fencer) checkLifeless(ctx context.Context, r *record, vms []VM) (map[str
 	case ofVMs.Exists():
 		return nil, ofVMs
 	}
-	if obstacle := judgeClients(clients, opennebula.AddressOwners(&r.state)); obstacle.Exists() {
-		return nil, obstacle
-	}
 	return clients, coverageOf(r, vms, clients).obstacle()
 }
 
@@ -158,23 +171,6 @@ func workingDisk(clients map[string]ceph.ImageClients, own []netip.Addr) string 
 		}
 	}
 	return ""
-}
-
-// judgeClients returns an obstacle for a client at the address of no known machine, because the silent machine may use that
-// address, and the fence would miss it (I3).
-func judgeClients(clients map[string]ceph.ImageClients, owners map[netip.Addr][]core.NodeName) opennebula.FenceObstacle {
-	for _, image := range slices.Sorted(maps.Keys(clients)) {
-		found := clients[image]
-		if found.Missing {
-			continue
-		}
-		for _, client := range slices.Concat(found.Watchers, found.Owners) {
-			if len(owners[ceph.ClientIP(client)]) == 0 {
-				return unknownAddress(client, image)
-			}
-		}
-	}
-	return opennebula.FenceObstacle{}
 }
 
 func unknownAddress(client, image string) opennebula.FenceObstacle {
