@@ -121,6 +121,8 @@ type Shutdown struct {
 	Off   map[core.NodeName]core.BootID `json:",omitempty"`
 	Last  []core.NodeName               `json:",omitempty"`
 	Notes []string                      `json:",omitempty"` // steps that timed out
+	// Hosts lists the standalone hosts that were on during the shutdown, and that the start has not powered on yet.
+	Hosts []core.NodeName `json:",omitempty"`
 }
 
 // Late is in the note about a step of a shutdown that has timed out.
@@ -289,4 +291,10 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 	}
 	printUPSFindings(&p, s.Findings)
 	return p.Print(w)
+}
+
+// IsActive reports whether a roll or a shutdown is under way, or nodes are off to save the battery.
+func IsActive(s *core.State) bool {
+	supply := CurrentPower(s)
+	return CurrentRoll(s).Active() || supply.Order != nil || len(supply.Asleep) > 0
 }

@@ -156,7 +156,7 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 	}
 	f := op.Facts{
 		View: by.observer.View(*by.state(), by.n.read(), d.n.w.raft.voterNames()), Now: by.clusterNow(), At: time.Unix(0, 0).Add(by.n.w.now + by.wall),
-		FromFollower: !by.leads || !by.barrier, Quorum: d.n.w.raft.verified(by.n), Links: by.linkAges(),
+		FromFollower: !by.leads || !by.barrier, Quorum: d.n.w.raft.verified(by.n), Links: by.linkAges(), StateTime: by.state().Now,
 	}
 	if d.manager == nil {
 		return f

@@ -86,9 +86,10 @@ type Request struct {
 	Service core.ServiceName
 	Node    core.NodeName
 	For     time.Duration
-	NoWait  bool  // respond as soon as the request is committed
-	Drill   bool  `json:",omitempty"` // the failover or fence is a drill
-	Shown   Shown `json:",omitzero"`
+	NoWait  bool            // respond as soon as the request is committed
+	Drill   bool            `json:",omitempty"` // the failover or fence is a drill
+	Shown   Shown           `json:",omitzero"`
+	Basis   core.RowVersion `json:"-"` // of a request that planned work makes inside keeponed
 }
 
 // Shown is what a person saw before a request. The request is refused if that has changed. A zero field
@@ -150,7 +151,8 @@ type TokenMade struct {
 
 // Leave removes a member.
 type Leave struct {
-	Node core.NodeName
+	Node  core.NodeName
+	Force bool `json:",omitempty"` // even if VMs depend on the node
 }
 
 // Finalized is the version to whose level the cluster was raised.

@@ -72,7 +72,15 @@ func (s *Server) NewNode(node core.NodeSpec) (core.Configure, error) {
 }
 
 // leave removes a member. It also succeeds for a node that is in the cluster document but is not a member.
-func (s *Server) leave(ctx context.Context, _ Caller, ask op.Leave, _ func(any) error) (struct{}, error) {
+func (s *Server) leave(ctx context.Context, c Caller, ask op.Leave, _ func(any) error) (struct{}, error) {
+	// A refusal by core comes first, because --force does not help against it.
+	if _, refusal := core.Apply(s.Cluster.State(), core.Entry{Command: core.Leave{Node: ask.Node}}); refusal == nil && !ask.Force {
+		for _, check := range s.RemovalChecks {
+			if err := check(ctx, c, ask.Node); err != nil {
+				return struct{}{}, err
+			}
+		}
+	}
 	err := s.Commit(ctx, core.Leave{Node: ask.Node})
 	state := s.Cluster.State()
 	if _, member := state.Nodes[ask.Node]; api.IsRefused(err) && !member && state.Spec.Node(ask.Node) != nil {

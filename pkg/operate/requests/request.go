@@ -95,7 +95,7 @@ func (r Request) CommitAndFollow(ctx context.Context) (op.Answer, error) {
 
 // Commit adds the request to State. The leader carries it out.
 func (r Request) Commit(ctx context.Context, kind core.RequestKind) error {
-	add := core.AddRequest{RequestKind: kind, Service: r.Service, Node: r.Node, For: r.For, Token: r.Token, By: r.By, Operation: r.Within}
+	add := core.AddRequest{RequestKind: kind, Service: r.Service, Node: r.Node, For: r.For, Token: r.Token, By: r.By, Operation: r.Within, Basis: r.Basis}
 	// This node's State may be behind, so the leader compares again. Older members don't know this field.
 	if state := r.Server.Cluster.State(); state.HasTables() && (r.Shown.Holder != "" || r.Shown.Epoch != 0) {
 		if err := CheckShown(state, r.Request); err != nil {

@@ -78,14 +78,8 @@ func Register(d *feature.Daemon) {
 	s.Handle()
 	d.Own, d.Loops = append(d.Own, s.AddOwn), append(d.Loops, s.Wake)
 	d.WhenCurrent(s.Loops()...)
-	d.PlannedWork = append(d.PlannedWork, isPlanActive)
+	d.PlannedWork = append(d.PlannedWork, planned.IsActive)
 	upscheck.Register(d)
-}
-
-// isPlanActive reports whether a roll or a shutdown is under way, or nodes are off to save the battery.
-func isPlanActive(s *core.State) bool {
-	supply := planned.CurrentPower(s)
-	return planned.CurrentRoll(s).Active() || supply.Order != nil || len(supply.Asleep) > 0
 }
 
 // connect creates the controllers at its first call.

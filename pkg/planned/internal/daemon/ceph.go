@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -40,6 +41,40 @@ func (d *Daemon) SetNoOut(ctx context.Context, osds []string, set bool) error {
 	}
 	_, err := d.AskCeph(ctx, worker.Request{NoOut: &worker.NoOut{OSDs: osds, Set: set}})
 	return err
+}
+
+// FlagOSDs sets noout for the plan in state. It removes the flags again if that plan is over, because Ceph can't refuse
+// the command of a node that was stalled while another leader finished the plan.
+func (d *Daemon) FlagOSDs(ctx context.Context, state *core.State, osds []string) error {
+	if len(osds) == 0 {
+		return nil
+	}
+	err := d.SetNoOut(ctx, osds, true)
+	return errors.Join(err, d.SetNoOut(ctx, d.unrecorded(ctx, state, osds), false))
+}
+
+// unrecorded returns the OSDs whose flag no plan would remove, according to the leader.
+func (d *Daemon) unrecorded(ctx context.Context, before *core.State, osds []string) []string {
+	const leaderTimeout = 5 * time.Second
+	facts := d.Facts(ctx)
+	for began := clock.Now(ctx); !facts.Quorum; facts = d.Facts(ctx) {
+		if clock.Since(ctx, began) > leaderTimeout || clock.Pause(ctx, PollInterval) != nil {
+			return nil
+		}
+	}
+	if facts.StateTime <= before.Now { // nothing was committed meanwhile
+		return nil
+	}
+	state := d.AwaitState(ctx, facts.StateTime)
+	power := planned.CurrentPower(&state)
+	recorded := planned.CurrentRoll(&state).NoOut
+	if power.Order != nil {
+		recorded = append(recorded, power.Order.NoOut...)
+	}
+	for _, sleeper := range power.Asleep {
+		recorded = append(recorded, sleeper.NoOut...)
+	}
+	return slices.DeleteFunc(slices.Clone(osds), func(id string) bool { return slices.Contains(recorded, id) })
 }
 
 // WhyNeeded returns why Raft or Ceph needs the given nodes, or "". Nodes that are shutting down count as absent too.

@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -77,8 +78,17 @@ func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table
 	return err == nil
 }
 
-// Request makes the same request as an operator, and does not wait for the result.
-func (d *Daemon) Request(ctx context.Context, by string, r op.Request) error {
+// Request makes the same request as an operator, and does not wait for the result. The request is refused if its plan has
+// changed since state, because this node may have been stalled while another leader finished the plan.
+func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r op.Request) error {
+	// Pacemaker gets a request before it is committed, so a refusal would leave it half done.
+	if state.Level >= core.LevelPatience && state.Spec.Manager != core.ManagerPacemaker {
+		r.Basis = core.RowVersion{Table: planned.PowerTable.Name, Key: planned.Key}
+		if event.PlanOf(by) == event.PlanRoll {
+			r.Basis.Table = planned.RollTable.Name
+		}
+		r.Basis.Version = state.Rows(r.Basis.Table)[planned.Key].Version
+	}
 	ctx, cancel := clock.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	r.NoWait = true

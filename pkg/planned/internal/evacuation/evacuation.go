@@ -28,7 +28,7 @@ func Prepare(ctx context.Context, d *daemon.Daemon, state *core.State, a *planne
 func Leave(ctx context.Context, d *daemon.Daemon, state *core.State, a planned.Evacuation, by string) step.Result {
 	switch a.Step {
 	case planned.StepFlag:
-		return step.WaitFor(d.SetNoOut(ctx, a.NoOut, true))
+		return step.WaitFor(d.FlagOSDs(ctx, state, a.NoOut))
 	case planned.StepGuests:
 		return MoveGuests(ctx, d, state, a.Node)
 	case planned.StepDrain:
@@ -47,7 +47,7 @@ var NextStep = map[planned.Step]planned.Step{planned.StepFlag: planned.StepGuest
 // DrainServices drains a node, and waits until its services run on other nodes.
 func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName, by string) step.Result {
 	if !state.Nodes[node].Standby {
-		if err := d.Request(ctx, by, op.Request{Kind: core.RequestDrain, Node: node}); err != nil {
+		if err := d.Request(ctx, state, by, op.Request{Kind: core.RequestDrain, Node: node}); err != nil {
 			return step.WaitFor(err)
 		}
 		now := d.Cluster.State()
@@ -62,7 +62,7 @@ func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, nod
 // Undo undoes the steps of Leave. The undrain also enables the host in OpenNebula.
 func Undo(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation, by string) step.Result {
 	if _, isMember := state.Nodes[a.Node]; a.Drain && isMember {
-		if err := d.Request(ctx, by, op.Request{Kind: core.RequestUndrain, Node: a.Node}); err != nil {
+		if err := d.Request(ctx, state, by, op.Request{Kind: core.RequestUndrain, Node: a.Node}); err != nil {
 			return step.WaitFor(err)
 		}
 	}

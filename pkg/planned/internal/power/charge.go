@@ -60,6 +60,27 @@ func awaitCharge(spec *core.PowerSpec, readings []reading, givenUp map[string]pl
 	return step.Done()
 }
 
+// splitByMains returns the nodes for whose batteries a start waits, and the spare ones that it leaves off. Those are off and
+// have no mains power, while the others have it and are a majority of all members.
+func splitByMains(readings []reading, nodes []core.NodeName, members int, isOff func(core.NodeName) bool) (needed, spare []core.NodeName) {
+	mayHaveMains := func(r reading) bool { return !r.responds() || r.state == planned.Mains }
+	lacksMains := func(node core.NodeName) bool {
+		own := feeding(readings, node)
+		return len(own) > 0 && !slices.ContainsFunc(own, mayHaveMains)
+	}
+	for _, node := range nodes {
+		if isOff(node) && lacksMains(node) {
+			spare = append(spare, node)
+		} else {
+			needed = append(needed, node)
+		}
+	}
+	if len(needed) <= members/2 || slices.ContainsFunc(needed, lacksMains) {
+		return nodes, nil
+	}
+	return needed, spare
+}
+
 // feeding returns the readings of the UPSes that feed a node.
 func feeding(readings []reading, node core.NodeName) []reading {
 	return slices.DeleteFunc(slices.Clone(readings), func(r reading) bool { return !r.spec.Feeds(node) })

@@ -230,7 +230,7 @@ func sleep(p poll, a *planned.Evacuation) step.Result {
 	if daemon.IsOnline(p.state, p.view, a.Node) || !isMember(p, a.Node) { // perhaps an operator has powered it on
 		return beginWake(p.row, a, p.now)
 	}
-	if !isWanted(p, a.Node) {
+	if !isWanted(p, a.Node) || p.isSpare(a.Node) {
 		return step.Result{Outcome: step.Paused}
 	}
 	givenUp := withMains.doubts(p.readings, p.now.Sub(a.Since))

@@ -56,7 +56,7 @@ func (s *Controller) keepMaintenance(ctx context.Context, p poll) step.Result {
 	if mode.On && !isDue {
 		return step.Done()
 	}
-	return step.WaitFor(s.Request(ctx, powerActor, op.Request{Kind: core.RequestMaintenance, For: period}))
+	return step.WaitFor(s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestMaintenance, For: period}))
 }
 
 // isReleased reports whether the shutdown has stopped all services, and no node holds one.
@@ -94,7 +94,7 @@ func (s *Controller) stopServices(ctx context.Context, p poll) step.Result {
 	for _, spec := range p.state.Spec.Services {
 		svc := p.state.Services[spec.Name]
 		if !svc.Stopped {
-			if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestStop, Service: spec.Name}); err != nil {
+			if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestStop, Service: spec.Name}); err != nil {
 				result = step.WaitFor(err)
 				continue
 			}
@@ -138,7 +138,7 @@ func (s *Controller) setNoOut(ctx context.Context, p poll) step.Result {
 		o.NoOut = all
 		return step.Record()
 	}
-	if err := s.SetNoOut(ctx, health.Unflagged, true); err != nil {
+	if err := s.FlagOSDs(ctx, p.state, health.Unflagged); err != nil {
 		return step.WaitFor(err)
 	}
 	if len(p.state.Spec.Notify) > 0 && o.By == "" && clock.Since(ctx, o.Began) < messageTime {

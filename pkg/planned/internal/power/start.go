@@ -32,18 +32,46 @@ func (s *Controller) awaitBatteries(_ context.Context, p poll) step.Result {
 	if o.Force || o.By != "" {
 		return step.Done()
 	}
-	result := awaitCharge(p.state.Spec.Power, p.readings, o.GivenUp, p.state.NodeNames())
+	needed, _ := p.splitByMains()
+	result := awaitCharge(p.state.Spec.Power, p.readings, o.GivenUp, needed)
 	if result.IsDone() {
 		o.Notes = append(o.Notes, givenUpNotes(p.state.Spec.Power, p.readings, o.GivenUp)...)
 	}
 	return result
 }
 
+// splitByMains returns the nodes that the start needs, and the spare ones.
+func (p poll) splitByMains() (needed, spare []core.NodeName) {
+	isAutomatic := !p.shutdown.Force && p.shutdown.By == ""
+	isOff := func(name core.NodeName) bool { return isAutomatic && p.view.Nodes[name].Live != core.LiveOnline }
+	return splitByMains(p.readings, p.state.NodeNames(), len(p.state.Nodes), isOff)
+}
+
+// isSpare reports whether a start is under way that leaves a node off.
+func (p poll) isSpare(name core.NodeName) bool {
+	if p.shutdown == nil {
+		return false
+	}
+	_, spare := p.splitByMains()
+	return slices.Contains(spare, name)
+}
+
+// leaveAsleep lets a spare node sleep, so that it is powered on when it has mains power again.
+func leaveAsleep(p poll, name core.NodeName) {
+	if boot, wasSwitchedOff := p.shutdown.Off[name]; wasSwitchedOff && !isAsleep(*p.row, name) {
+		p.row.Asleep = append(p.row.Asleep, planned.Evacuation{Node: name, Step: planned.StepAsleep, Since: p.now, Boot: boot})
+	}
+}
+
 // wakeNodes is the step wake. It waits for the nodes that the shutdown has powered off. A node that has stayed on
 // removes itself from that list.
 func (s *Controller) wakeNodes(ctx context.Context, p poll) step.Result {
+	needed, spare := p.splitByMains()
+	for _, name := range spare {
+		leaveAsleep(p, name)
+	}
 	var missing []string
-	for _, name := range p.state.NodeNames() {
+	for _, name := range needed {
 		boot, wasSwitchedOff := p.shutdown.Off[name]
 		isOnline := daemon.IsOnline(p.state, p.view, name)
 		switch {
@@ -106,7 +134,7 @@ func (s *Controller) removeNoOut(ctx context.Context, p poll) error {
 func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	o := p.shutdown
 	if ownsMaintenance(p.state) {
-		if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestMaintenanceOff}); err != nil {
+		if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestMaintenanceOff}); err != nil {
 			return step.WaitFor(err)
 		}
 		return step.Wait("maintenance mode ends")
@@ -119,7 +147,7 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 		return step.Wait("%s has not confirmed the end of maintenance mode", node)
 	}
 	if holder := holderToFence(p); holder != "" {
-		if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestFence, Node: holder}); err != nil {
+		if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestFence, Node: holder}); err != nil {
 			return step.WaitFor(err)
 		}
 	}
@@ -191,7 +219,7 @@ func holderToFence(p poll) core.NodeName {
 
 // startService requests the start of a service that the shutdown has stopped.
 func (s *Controller) startService(ctx context.Context, p poll, name core.ServiceName) step.Result {
-	if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestStart, Service: name}); err != nil {
+	if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestStart, Service: name}); err != nil {
 		return step.WaitFor(err)
 	}
 	return step.Wait("%s", requests.WhereIs(*p.state, name))

@@ -50,7 +50,7 @@ var shutdownSteps = []shutdownStep{
 	{planned.StepWake, fixed(wakeTimeout), (*Controller).wakeNodes},
 	{planned.StepCeph, fixed(cephTimeout), (*Controller).awaitCeph},
 	{planned.StepServices, fixed(startTimeout), (*Controller).startServices},
-	{planned.StepStartGuests, fixed(startTimeout), (*Controller).startGuests},
+	{planned.StepStartGuests, fixed(startTimeout), (*Controller).finishStart},
 }
 
 func fixed(timeout time.Duration) func(*core.State) time.Duration {
@@ -70,6 +70,9 @@ func (s *Controller) advanceShutdown(ctx context.Context, p poll) core.Event {
 	}
 	if o.Stops() && s.keepMaintenance(ctx, p).Outcome == step.Recorded {
 		return core.Event{}
+	}
+	if isStarting(o) {
+		s.wakeHosts(ctx, p)
 	}
 	p.elapsed = p.now.Sub(o.Since)
 	timeout := shutdownSteps[at].timeout(p.state)
@@ -101,6 +104,9 @@ func (s *Controller) advanceShutdown(ctx context.Context, p poll) core.Event {
 // leaveStep begins the next step. What it changes is committed together with that transition.
 func (s *Controller) leaveStep(p poll, next planned.Step) {
 	o := p.shutdown
+	if o.Stops() && !o.Drill && o.Step != planned.StepOff {
+		listHosts(p)
+	}
 	switch {
 	case next == planned.StepOff && o.Drill:
 		next = planned.StepCeph
@@ -126,6 +132,7 @@ func finishShutdown(p poll, wall time.Time) core.Event {
 	if len(o.NoOut) > 0 {
 		o.Notes = append(o.Notes, "Run `ceph osd unset-group noout osd."+strings.Join(o.NoOut, " osd.")+"`, because keepone could not")
 	}
+	o.Notes = append(o.Notes, hostNotes(o)...)
 	p.row.Order = nil
 	e := report(o, daemon.NotRunning(p.state), wall)
 	p.row.Last = e.Reason

@@ -62,15 +62,22 @@ func (n *node) startCluster(ctx context.Context, state *core.State, record bootR
 		return
 	}
 	byOperator := record.Shutdown != nil && record.Shutdown.ByOperator
+	var needed, spare []core.NodeName
 	if !isForced && !byOperator {
-		charged := awaitCharge(record.Power, readings, n.doubts(readings), record.inUse())
+		isOther := func(name core.NodeName) bool { return name != n.Node }
+		needed, spare = splitByMains(readings, record.inUse(), len(record.Nodes), isOther)
+		givenUp := n.doubts(readings)
+		if awaitCharge(record.Power, readings, givenUp, spare).IsDone() { // its UPS may be wrong, and there is still no quorum
+			spare = nil
+		}
+		charged := awaitCharge(record.Power, readings, givenUp, needed)
 		if !charged.IsDone() {
 			n.wake.wakingSince = time.Time{}
 			n.publishStart(&planned.LocalStart{Step: planned.StepCharge, Waits: charged.Reason, StartAbove: record.Power.StartAbove})
 			return
 		}
 	}
-	n.wakeOthers(ctx, state, record, readings)
+	n.wakeOthers(ctx, state, record, readings, spare)
 }
 
 // hasToStart reports whether the other nodes may be off because of an outage or a shutdown, and not because an operator
@@ -129,8 +136,8 @@ func (r reading) canFeed() bool {
 	return r.responds() && (r.state == planned.Mains || r.state == planned.Battery)
 }
 
-// wakeOthers powers the other nodes on.
-func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRecord, readings []reading) {
+// wakeOthers powers the other nodes on, except the spare ones.
+func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRecord, readings []reading, spare []core.NodeName) {
 	if n.wake.wakingSince.IsZero() {
 		n.Log.Info("this node has no leader, and is powering on the other nodes")
 		n.wake.wakingSince = n.polled
@@ -149,7 +156,7 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 		last := n.powerOnOf(name)
 		isPostponed := slices.Contains(record.Fenced, name) && waking < fencedDelay
 		isGivenUp := waking > wakeWindow && last.err == nil
-		if (isPostponed || isGivenUp) && !isForced {
+		if (isPostponed || isGivenUp || slices.Contains(spare, name)) && !isForced {
 			continue
 		}
 		boot, hasShutDown := record.shutDownBoot(name)
