@@ -85,16 +85,17 @@ func nodeRemoveCommand(c *console.Console) *cobra.Command {
 		Short: "Remove a node from the cluster permanently",
 		Long: "The node's certificate becomes invalid, so the node can only return by joining again.\n\n" +
 			"The command is refused while the node runs a service or is being fenced. Run `keepone drain NODE` first, or `keepone " +
-			"fence NODE` if the node is lost.",
+			"fence NODE` if the node is lost. It is also refused while VMs depend on the node, because keepone could not restart them afterwards.",
 		Args:    cobra.ExactArgs(1),
 		Example: "keepone node remove n4",
 	}
+	force := cmd.Flags().Bool("force", false, "remove the node even if VMs depend on it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.Confirm(cmd.Context(), fmt.Sprintf("%s will be removed from the cluster. Its certificate becomes invalid. "+
 			"It can only return by joining again.", args[0])); err != nil {
 			return err
 		}
-		if err := c.CallAndFollow(cmd.Context(), op.MethodLeave, op.Leave{Node: core.NodeName(args[0])}, nil); err != nil {
+		if err := c.CallAndFollow(cmd.Context(), op.MethodLeave, op.Leave{Node: core.NodeName(args[0]), Force: *force}, nil); err != nil {
 			return err
 		}
 		c.Printf("Done: %s is removed. Remove it from the cluster document too, once the document lists three other nodes.\n", args[0])

@@ -67,10 +67,11 @@ func recoverCluster(ctx context.Context, c *console.Console) error {
 	}
 	c.Printf(`Done. Next steps:
   1. systemctl start keeponed       here. This node leads within seconds
-  2. keepone status                 if a lost node ran a service: make sure that
-                                    it is off, then keepone fence confirm NODE
-  3. keepone node remove NODE       for each lost node
-  4. systemctl start keeponed       on each remaining node. It follows this one
+  2. systemctl start keeponed       on each remaining node. It follows this one
+  3. keepone fence confirm NODE     for each lost node, once you are sure that
+                                    it is off. Its services and VMs then restart
+  4. keepone node remove NODE       for each lost node, when keepone status
+                                    shows that nothing waits for it
   5. keepone node add NODE          for new nodes, until there are three again
 `)
 	return nil

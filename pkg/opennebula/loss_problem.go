@@ -44,6 +44,11 @@ func (h LostHost) downProblem(now core.Time) report.Finding {
 	f.Variant = "down"
 	f.Pressing = true
 	f.FollowsLoss = true
+	if h.awaitsComparison {
+		f.Cause = "keepone restarts no VM until it has compared the older database with the hosts"
+		f.Steps = []string{fmt.Sprintf("`keepone opennebula reconcile %s` shows what the comparison waits for", h.Service)}
+		return f
+	}
 	f.NeedsConfirmation = h.loss.NeedsConfirmation || (h.isNode && h.waitsFor(ForProof))
 
 	var causes []string

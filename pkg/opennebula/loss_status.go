@@ -37,9 +37,10 @@ type LostHost struct {
 	// why keepone can do nothing about the whole host, or empty
 	Obstacle string `json:"obstacle"`
 
-	loss       Loss
-	isNode     bool
-	canPowerOn bool
+	loss             Loss
+	isNode           bool
+	awaitsComparison bool // after a rollback or restore. The row is not updated meanwhile
+	canPowerOn       bool
 }
 
 // GuardedHost is a KVM host that runs keepone-guard alone.
@@ -70,6 +71,7 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 			Service: service, Name: machine, Open: l.Open, Text: text, Down: len(l.DownVMs()),
 			DownIDs: append([]int{}, l.DownVMs()...), Waits: append([]Wait{}, l.AllWaits()...), Obstacle: l.Obstacle, loss: l,
 		}
+		one.awaitsComparison = snapshot.State.Services[core.ServiceName(service)].TurnedBack.Pending()
 		one.canPowerOn = snapshot.State.CanPowerOn(core.NodeName(machine))
 		_, one.isNode = snapshot.State.Nodes[core.NodeName(machine)]
 		one.Running, _ = l.Counts()

@@ -33,6 +33,9 @@ const maxProtectionAge = ProtectionInterval + 2*ProtectionTimeout
 func ProtectionBasis(s *core.State, service core.ServiceName) string {
 	digest := fnv.New64a()
 	fmt.Fprintln(digest, s.Maintenance.On, s.Document.Version)
+	if s.Services[service].TurnedBack.Pending() {
+		fmt.Fprintln(digest, "turned back")
+	}
 	if g := s.Services[service].Grant; g != nil {
 		fmt.Fprintln(digest, g.Epoch, g.Run)
 	}

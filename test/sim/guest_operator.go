@@ -86,7 +86,7 @@ func (c *cloud) mend() {
 	}
 	state := w.raft.newest()
 	for _, h := range c.hosts {
-		c.mendHost(state, h)
+		c.mendHost(h)
 	}
 	isRollbackNotDone := func(p report.Problem) bool { return p.Kind == opennebula.KindRollbackNotDone }
 	if state.Services[service(0)].TurnedBack.Pending() && slices.ContainsFunc(w.status().Problems, isRollbackNotDone) {
@@ -110,16 +110,9 @@ func (c *cloud) mend() {
 	}
 }
 
-func (c *cloud) mendHost(state *core.State, h *cloudHost) {
-	planless := c.w.plan() == ""
+func (c *cloud) mendHost(h *cloudHost) {
 	awaitsReport := h.state == oned.HostError || (h.state == oned.HostInit && h.initByRollback)
 	switch {
-	case h.hasMark(markDrained) && !state.Nodes[h.n.name].Standby && planless:
-		// This is the part of `keepone undrain` that a request which is committed directly lacks.
-		if h.state == oned.HostDisabled {
-			c.setHost(h, oned.EnableHost)
-		}
-		c.mark(h, markDrained, "")
 	case h.n.outside && h.n.belied && h.hasMark(markLost):
 		h.n.cut() // it runs although it was proven off: only its next boot counts
 	case awaitsReport && !h.hasMark(markLost) && c.reaches(h.n):

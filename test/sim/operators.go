@@ -18,6 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
@@ -33,6 +34,7 @@ func (d *daemon) newRequests() *requests.Server {
 		Call:  d.callMember,
 	}
 	d.frontEnd = &frontend.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.devices.power.IsOff, ListVMs: d.listVMs, Guests: d.guests()}
+	d.frontEnd.HasPlan = planned.IsActive
 	d.frontEnd.Handle()
 	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,

@@ -60,7 +60,10 @@ type guestOrder struct {
 }
 
 // guestCount is the number of VMs that OpenNebula runs on a node.
-type guestCount struct{ Running int }
+type guestCount struct {
+	Running int
+	Names   string `json:",omitempty"` // of the first ones
+}
 
 // remark tells the operator of a drain how many VMs stay on the node, and enables the host after an
 // undrain. It is one of requests.Server.Remarks.
@@ -192,9 +195,9 @@ func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder
 	if err != nil {
 		return guestCount{}, err
 	}
-	e := evacuation{server: s, client: client, service: order.Service, node: order.Node}
+	e := evacuation{server: s, client: client, service: order.Service, node: order.Node, except: order.Except}
 	guests, err := e.listGuests(ctx)
-	return guestCount{len(guests)}, err
+	return guestCount{len(guests), guestNames(guests)}, err
 }
 
 // evacuation makes OpenNebula migrate the VMs of one node, as `onehost flush` does, and waits for the migrations.
@@ -230,11 +233,11 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 	case e.host.State.Failed() || s.Facts(ctx).View.Nodes[order.Node].Live != core.LiveOnline:
 		return opennebula.GuestsMoved{}, api.Refuse("%s is not online, or OpenNebula does not reach it, so its virtual machines can't be migrated. If it is lost: `keepone fence %[1]s`", order.Node)
 	}
+	e.evacuationRecord = s.evacuations.take(key, clock.Now(ctx))
+	defer func() { s.evacuations.keep(key, e.evacuationRecord, clock.Now(ctx)) }()
 	if err := e.disable(ctx); err != nil {
 		return opennebula.GuestsMoved{}, err
 	}
-	e.evacuationRecord = s.evacuations.take(key, clock.Now(ctx))
-	defer func() { s.evacuations.keep(key, e.evacuationRecord, clock.Now(ctx)) }()
 	return e.follow(ctx, guests, order.For, say)
 }
 
@@ -323,6 +326,7 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 		reached = clock.Now(ctx)
 		if len(next) < len(guests) || slices.ContainsFunc(next, func(g guest) bool { return g.moving }) {
 			e.progress = reached
+			e.hasMoved = true
 		}
 		all, guests = max(all, len(next)), next
 	}

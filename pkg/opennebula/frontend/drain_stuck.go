@@ -21,9 +21,13 @@ import (
 // the other, and each lasts for some seconds.
 const continueWithin = time.Minute
 
+// schedulerRounds is more than two rounds of the scheduler of OpenNebula 6, which sends one VM to each host in a round.
+const schedulerRounds = 35 * time.Second
+
 // evacuationRecord is what has happened in an evacuation so far.
 type evacuationRecord struct {
 	progress  time.Time         // when a VM moved last, or the start of the evacuation
+	hasMoved  bool              // some VM has
 	asked     map[int]time.Time // when the scheduler was asked to move a VM
 	migrating map[int]time.Time // since when a VM is being migrated
 	// oldMessage is the message that a VM had at the start of the evacuation. OpenNebula keeps a VM's last error until
@@ -39,14 +43,32 @@ type evacuationKey struct {
 
 // evacuationRecords keeps the records between requests. The zero value is ready for use.
 type evacuationRecords struct {
-	mu     sync.Mutex
-	paused map[evacuationKey]*evacuationRecord
+	mu      sync.Mutex
+	paused  map[evacuationKey]*evacuationRecord
+	running map[evacuationKey]int // number of requests
+}
+
+// idleFor returns the time since the last request for an evacuation has finished, or 0 during one.
+func (r *evacuationRecords) idleFor(key evacuationKey, now time.Time) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.running[key] > 0:
+		return 0
+	case r.paused[key] == nil:
+		return clock.Ever
+	}
+	return now.Sub(r.paused[key].paused)
 }
 
 // take returns the record of the evacuation that a request continues, or a new one. Concurrent requests never share one.
 func (r *evacuationRecords) take(key evacuationKey, now time.Time) *evacuationRecord {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.running == nil {
+		r.running = map[evacuationKey]int{}
+	}
+	r.running[key]++
 	record := r.paused[key]
 	delete(r.paused, key)
 	if record != nil && now.Sub(record.paused) < continueWithin {
@@ -59,6 +81,7 @@ func (r *evacuationRecords) take(key evacuationKey, now time.Time) *evacuationRe
 func (r *evacuationRecords) keep(key evacuationKey, record *evacuationRecord, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.running[key]--
 	if r.paused == nil {
 		r.paused = map[evacuationKey]*evacuationRecord{}
 	}
@@ -127,6 +150,8 @@ func (e *evacuation) whyStuck(ctx context.Context, g guest) string {
 	hasFailed := strings.HasSuffix(state, "_FAILURE")
 	stalled := clock.Since(ctx, e.progress)
 	switch {
+	case g.Resched && e.hasMoved && stalled < schedulerRounds: // the scheduler also reports the VMs that wait for its next round
+		return ""
 	case d.Message != "" && hasFailed, d.Message != "" && noted && d.Message != old:
 		return d.Message
 	case stalled <= stuckGuests && !hasFailed:

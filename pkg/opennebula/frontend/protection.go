@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
@@ -40,9 +39,7 @@ type protectionServer struct {
 }
 
 func (s *Server) registerProtection(d *feature.Daemon) {
-	p := s.newProtectionServer(d.Survey, func(state *core.State) bool {
-		return slices.ContainsFunc(d.PlannedWork, func(isActive func(*core.State) bool) bool { return isActive(state) })
-	})
+	p := s.newProtectionServer(d.Survey, s.HasPlan)
 	requests.Handle(s.Server, opennebula.MethodProtection, api.AccessRead, p.list)
 	d.Peers.Handle(peerProtection, p.servePeer)
 	d.WhenCurrent(p.monitor.Run)

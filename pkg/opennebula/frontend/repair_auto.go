@@ -51,6 +51,7 @@ func (s *Server) RepairsLeft() map[core.ServiceName]opennebula.RepairsLeft {
 // another holder.
 func (s *Server) KeepReconciled(ctx context.Context) {
 	defer clock.Go(ctx, s.holdHosts)()
+	defer clock.Go(ctx, s.keepHostsEnabled)()
 	next := map[core.ServiceName]time.Time{}
 	failures := map[core.ServiceName]lookFailure{}
 	for clock.Pause(ctx, reconcileEvery/4) == nil {

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -39,6 +40,8 @@ type FrontEnds struct {
 // Server carries out this feature's requests and work on one node.
 type Server struct {
 	*requests.Server
+	// HasPlan reports whether a roll or a power plan is under way. It may be nil.
+	HasPlan   func(*core.State) bool
 	FrontEnds FrontEnds
 	// IsOff reads the BMC of a node or host, and returns whether it reports off.
 	IsOff func(context.Context, core.NodeName) (bool, error)
@@ -94,6 +97,9 @@ func Register(d *feature.Daemon) {
 			return d.Keys.HostKeyOf(host, state.HostKeyGeneration(host))
 		},
 	}
+	s.HasPlan = func(state *core.State) bool {
+		return slices.ContainsFunc(d.PlannedWork, func(isActive func(*core.State) bool) bool { return isActive(state) })
+	}
 	s.ListForeign = listForeignHere
 	s.Fences = StorageFences{Ceph: helperFence{d.Helpers, d.Ceph}, Local: libvirt.Host{Run: libvirt.Here}, Remote: s.hostOverSSH}
 	d.Loops = append(d.Loops, s.KeepStorageFences) // a node that is cut off may never get a current State
@@ -124,6 +130,7 @@ func Register(d *feature.Daemon) {
 
 // Handle adds this feature's methods and work to the server of requests.
 func (s *Server) Handle() {
+	s.RemovalChecks = append(s.RemovalChecks, s.checkRemoval)
 	requests.Handle(s.Server, opennebula.MethodSetup, api.AccessChange, s.setUpFrontEnd)
 	requests.Handle(s.Server, opennebula.MethodCheck, api.AccessRead, s.checkFrontEnd)
 	requests.Handle(s.Server, opennebula.MethodReconcile, api.AccessChange, s.reconcile)

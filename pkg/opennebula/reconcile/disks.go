@@ -42,7 +42,7 @@ func (f Comparison) takenDisks(vm int) string {
 // resumeAdvice returns how to start a misplaced VM after its shutdown. OpenNebula starts it with the disks that the
 // database lists, and one of them may belong to another VM by now (I3).
 func (f Comparison) resumeAdvice(domain libvirt.VM) string {
-	resume := fmt.Sprintf("use `onevm resume %d`", domain.ID)
+	resume := fmt.Sprintf("use `onevm resume %d` once OpenNebula shows POWEROFF", domain.ID)
 	d, isRead := f.Details[domain.ID]
 	if !isRead || (domain.Disks == nil && len(d.Needs.Persistent) > 0) {
 		return "check that no other VM uses its disks, and " + resume

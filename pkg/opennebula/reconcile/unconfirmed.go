@@ -177,6 +177,7 @@ func (f Comparison) unconfirmedFindings(found ...[]Finding) []Finding {
 
 // adviceFor returns what an operator should do about an unconfirmed VM.
 func (f Comparison) adviceFor(vm oned.VM, d doubt) string {
+	const ifEpilogFails = ", and use `onevm recover --success` if that ends in EPILOG_FAILURE" // its disks may be gone already
 	taken := f.takenDisks(vm.ID)
 	switch {
 	case d == diskMissing:
@@ -186,10 +187,10 @@ func (f Comparison) adviceFor(vm oned.VM, d doubt) string {
 		return fmt.Sprintf("OpenNebula may give %s to another VM, and would start this one without it, so keepone would not restart it. "+
 			"Power the VM off, and add the disk again with `onevm disk-attach`", strings.Join(f.unlistedDisks(vm), ", "))
 	case taken != "":
-		return fmt.Sprintf("Never start it as it is, because %s. If it was deleted, terminate it again. "+
+		return fmt.Sprintf("Never start it as it is, because %s. If it was deleted, terminate it again"+ifEpilogFails+". "+
 			"Otherwise remove the disk with `onevm disk-detach` once OpenNebula shows POWEROFF", taken)
 	}
-	return "It may have been deleted since, and another VM may use its disks. If it was deleted, terminate it again. " +
+	return "It may have been deleted since, and another VM may use its disks. If it was deleted, terminate it again" + ifEpilogFails + ". " +
 		"If it is meant to run and no other VM has its disks, start it with `onevm resume` once OpenNebula shows POWEROFF. " +
 		"To leave it off, set KEEPONE_RESTART = no"
 }

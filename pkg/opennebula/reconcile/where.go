@@ -286,21 +286,32 @@ func (f Comparison) unasked() []Finding {
 }
 
 // Ask returns the machines that may run VMs: OpenNebula's hosts, and those of the cluster document that it does
-// not know. off has those that are proven off.
+// not know. off has those that are proven off, or whose VMs can't write.
 func (f Facts) Ask() (places []Place, off []bool) {
 	known := map[core.NodeName]bool{}
 	for _, h := range f.Hosts {
 		host := f.host(h)
 		known[host.machine] = true
-		places, off = append(places, Place{Name: h.Name, HostID: h.ID, Machine: host.machine}), append(off, host.power == power.Off)
+		places, off = append(places, Place{Name: h.Name, HostID: h.ID, Machine: host.machine}), append(off, host.power == power.Off || f.isHarmless(host.machine))
 	}
 	for _, m := range f.State.Spec.Machines() {
 		if !known[m.Name] && !m.Witness {
 			host := f.host(oned.Host{ID: NoHost, Name: string(m.Name)})
-			places, off = append(places, Place{Name: string(m.Name), HostID: NoHost, Machine: m.Name}), append(off, host.power == power.Off)
+			places, off = append(places, Place{Name: string(m.Name), HostID: NoHost, Machine: m.Name}), append(off, host.power == power.Off || f.isHarmless(host.machine))
 		}
 	}
 	return places, off
+}
+
+// isHarmless reports whether a storage fence covers every VM that a machine ran. Its release destroys them all before they
+// could write again (I3). keepone's record of that is not turned back with the database.
+func (f Facts) isHarmless(machine core.NodeName) bool {
+	fence := opennebula.StorageFenceOf(&f.State, machine)
+	loss, _ := opennebula.Losses.Get(&f.State, opennebula.LossKey(fence.Service, machine))
+	isRecorded := loss.Value.Open && loss.Value.Down >= fence.Began
+	mayWrite := func(vm int) bool { return !fence.Covers(vm) }
+	return fence.Step == opennebula.FenceBlocked && isRecorded && len(fence.Foreign) == 0 &&
+		!slices.ContainsFunc(slices.Concat(loss.Value.DownVMs(), loss.Value.Left), mayWrite)
 }
 
 // IsOff reports whether a host of OpenNebula is proven off.

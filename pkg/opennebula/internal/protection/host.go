@@ -81,6 +81,9 @@ func (in *Input) whyNoRestart(h Host, shown opennebula.HostProtection) []openneb
 		return because(opennebula.ReasonNoGuard, name+" has no guard, so keepone would not notice its loss", "run `keepone host add root@"+name+"`")
 	case shown.Lost:
 		return because(opennebula.ReasonHostLost, name+" is lost, or not back in use yet", "`keepone status` shows what happens to its VMs")
+	case state.Services[in.Service].TurnedBack.Pending():
+		return because(opennebula.ReasonOperator, "keepone restarts no VM until it has compared the older database with the hosts",
+			fmt.Sprintf("if that lasts, run `keepone opennebula reconcile %s`", in.Service))
 	case state.Maintenance.On:
 		return because(opennebula.ReasonMaintenance, "keepone restarts no VM in maintenance mode", "when the work is done, run `keepone maintenance off`")
 	}
