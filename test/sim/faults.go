@@ -314,8 +314,8 @@ func (w *World) repairAll() {
 	w.net.changed()
 }
 
-// undoRequests takes back what operators have requested. It is called until that has worked,
-// because an answer may be lost.
+// undoRequests is an operator who takes back earlier requests, and follows the advice of the status. Any other help
+// needs an excuse. It is called until that has worked, because an answer may be lost.
 func (w *World) undoRequests() {
 	s, planless := w.raft.newest(), w.plan() == "" // a plan undoes its own requests
 	if w.tendRoll(); w.raft.forgot {
@@ -325,7 +325,7 @@ func (w *World) undoRequests() {
 		if w.managed() {
 			n.configure((*conf).clear)
 		}
-		if s.Nodes[n.name].Standby && planless {
+		if s.Nodes[n.name].Standby && planless && w.isAdvised("keepone undrain %s", n.name) {
 			w.ask(core.AddRequest{RequestKind: core.RequestUndrain, Node: n.name})
 		}
 		member, ok := s.Nodes[n.name]
@@ -335,6 +335,7 @@ func (w *World) undoRequests() {
 			n.startIfUp()
 		}
 		if member.State == core.NodeFenced && member.BootID == n.life || member.State == core.NodeNew && n.belied {
+			w.excused.use(excuseLie)
 			n.cut() // it runs although its BMC reported off: only its next boot may join
 		}
 		if !n.power && member.State == core.NodeNew {
@@ -345,15 +346,16 @@ func (w *World) undoRequests() {
 		}
 	}
 	for name := range w.ceph.images {
-		if w.listed(name) && s.Services[service(name)].Stopped && planless {
+		if w.listed(name) && isStoppedByOperator(s, service(name)) && planless {
 			w.ask(core.AddRequest{RequestKind: core.RequestStart, Service: service(name)})
 		}
 		w.ceph.images[name].mend()
-		if holder := w.holderToFence(name); holder != nil {
+		if holder := w.holderToFence(name); holder != nil && w.isAdvised("keepone fence %s", holder.name) {
 			w.ask(core.AddRequest{RequestKind: core.RequestFence, Node: holder.name})
 		}
 		if w.outdated(name) {
 			if g := s.Services[service(name)].Grant; w.names[g.Node].life == g.BootID { // once: it may be the only voter
+				w.excused.use(excuseOutdatedHolder)
 				w.names[g.Node].cut() // it boots at the next call
 			}
 		}
@@ -366,7 +368,7 @@ func (w *World) undoRequests() {
 			h.boot() // an open fence has powered it off
 		}
 	}
-	if s.Maintenance.On && planless {
+	if isOperatorsMaintenance(s) && planless {
 		w.ask(core.AddRequest{RequestKind: core.RequestMaintenanceOff})
 	}
 	if w.documentChanged() {

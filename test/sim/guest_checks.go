@@ -10,8 +10,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -104,6 +102,7 @@ func (c *cloud) excuseByLie(g *guest) {
 		if p.runs() && p.n.seemsOff() {
 			p.disowned = true
 			g.byHand = afterLie
+			c.w.excused.use(excuseLie)
 		}
 	}
 	for _, h := range c.hosts {
@@ -180,6 +179,7 @@ func (c *cloud) checkGuests() {
 	for _, g := range c.vms {
 		if g.terminated || !c.isDown(g) {
 			g.couldRun, g.unnoticed = 0, 0
+			w.excused.during(0, g, "")
 			isConfirmed := atWork && compared && !c.hostOf(g).n.seemsOff()
 			// keepone's request to shut down may be older than the rollback, and the guest may still obey it.
 			if g.byHand == afterRollback && isBeingStopped(state, g) {
@@ -193,7 +193,21 @@ func (c *cloud) checkGuests() {
 		}
 		isShed := awaitsUPS && isBeingStopped(state, g)
 		attended := atWork && !state.Maintenance.On && w.plan() == "" && !isShed
-		if w.hasLasted(&g.couldRun, attended && compared && c.isInCluster(state, g) && c.couldRestart(g), restartBound) {
+		var why excuse
+		switch {
+		case w.plan() != "" || isShed:
+			why = excusePlan
+		case !atWork:
+			why = excuseFrontEndDown
+		case state.Maintenance.On:
+			why = excuseOperator
+		case !compared:
+			why = excuseRollback
+		default:
+			why = c.restartExcuse(g)
+		}
+		w.excused.duringDowntimeOf(g, why, attended)
+		if w.hasLasted(&g.couldRun, why == "", restartBound) {
 			w.checks.stalls("%s for %s, although it could run", c.standing(g), restartBound)
 		}
 		if w.hasLasted(&g.unnoticed, attended && g.byHand.needsNotice() && c.isWatched(state, g), noticeBound) {
@@ -243,42 +257,47 @@ func (w *World) hasLasted(since *time.Duration, condition bool, bound time.Durat
 	return condition && w.now-*since > bound
 }
 
-// couldRestart reports whether keepone has everything that it needs to start a VM that is down. It uses the truth,
+// restartExcuse returns what keepone lacks to start a VM that is down, if anything. It uses the truth,
 // and not what keepone believes.
-func (c *cloud) couldRestart(g *guest) bool {
-	if g.byHand != noHandwork || !c.w.faults.onlyHarmless() || c.mayRunOnRemovedNode(g) {
-		return false
+func (c *cloud) restartExcuse(g *guest) excuse {
+	switch {
+	case g.byHand != noHandwork:
+		return g.byHand.excuse()
+	case !c.w.faults.onlyHarmless():
+		return excuseOtherFault
+	case !c.isInCluster(c.w.raft.newest(), g) || c.mayRunOnRemovedNode(g):
+		return excuseRemovedNode
 	}
 	if slices.ContainsFunc(c.hosts, c.hasLongWait) {
-		return false
+		return excuseLongWait
 	}
 	for _, h := range c.hosts {
 		if !h.n.belied && g.gainsFromStorageFence() && c.couldCutOff(h) {
 			continue
 		}
 		if h.n.belied || (!h.n.power && !c.w.canProveOff(h.n)) {
-			return false
+			return excuseHostNotProven
 		}
 		isRunningNode := h.n.power && !h.n.outside
 		if isRunningNode && (!h.n.prompt() || !c.w.isMember(h.n)) {
-			return false
+			return excuseUnwellNode
 		}
 	}
 	if own := c.hostOf(g).n; own.power && !c.isLifeless(own) {
 		// I3: a later run of keeponed does not know of that kill, and has to wait until ssh would have given up.
 		isKillForgotten := g.loginKilledBy != nil && g.loginKilledBy.n.daemon != g.loginKilledBy
 		if isKillForgotten && c.w.now < max(own.bootedAt, c.hostOf(g).unblockedAt)+loginPatience {
-			return false
+			return excuseLoginInFlight
 		}
-		return c.reaches(own)
+		return excuseUnless(c.reaches(own), excuseOwnHost)
 	}
 	if own := c.hostOf(g); own.n.power && (!g.gainsFromStorageFence() || !c.couldCutOff(own)) {
-		return false
+		return excuseHostNotProven
 	}
 	if c.looksLikeLostNetwork(c.hostOf(g).n) {
-		return false
+		return excuseLongWait
 	}
-	return slices.ContainsFunc(c.hosts, c.takesGuests)
+	return excuseUnless(slices.ContainsFunc(c.hosts, c.takesGuests), excuseNoHost)
 }
 
 // looksLikeLostNetwork reports whether a standalone host is dead behind outlets that are on, and so are most others.
@@ -307,25 +326,6 @@ func (c *cloud) isRestarting() bool {
 // anyDown reports whether some VM is down that its user wants to run.
 func (c *cloud) anyDown() bool {
 	return c != nil && slices.ContainsFunc(c.vms, func(g *guest) bool { return !g.terminated && c.isDown(g) })
-}
-
-// status returns what `keepone status` shows. The cluster has a leader, and the front-end runs.
-func (w *World) status() report.Status {
-	leader := w.raft.leader
-	state := *leader.daemon.state()
-	facts := op.Facts{
-		Self: leader.name, Leader: leader.name, Quorum: true, Now: leader.daemon.clusterNow(), At: w.wall(),
-		View: leader.daemon.observer.View(state, leader.read(), w.raft.voterNames()), Own: map[core.NodeName]op.Own{},
-		Links: leader.daemon.linkAges(),
-	}
-	for _, n := range w.nodes {
-		if n.daemon != nil {
-			var own op.Own
-			opennebula.OwnRepairs.Set(&own.Extra, n.daemon.frontEnd.RepairsLeft())
-			facts.Own[n.name] = own
-		}
-	}
-	return report.NewStatus(op.Snapshot{State: state, Facts: facts}, []report.Feature{opennebula.Status, planned.Status})
 }
 
 // namedInStatus returns a function that reports whether a problem of the present status names a VM. A long list is

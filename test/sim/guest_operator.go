@@ -7,7 +7,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // handwork is a reason why keepone may leave a VM to an operator. The operator touches no other VM.
@@ -28,6 +27,13 @@ const (
 )
 
 func (h handwork) needsNotice() bool { return h == noHandwork || h >= afterRollback }
+
+func (h handwork) excuse() excuse {
+	return [...]excuse{
+		afterLie: excuseLie, afterLostLog: excuseLostLog, afterLostDriver: excuseLostDriver,
+		afterRollback: excuseUnconfirmed, afterFailedStart: excuseFailedStart, afterFailedMigration: excuseFailedMigration,
+	}[h]
+}
 
 // driverLost notes that the driver of the VM's present operation has ended with the front-end.
 func (c *cloud) driverLost(g *guest) {
@@ -88,8 +94,7 @@ func (c *cloud) mend() {
 	for _, h := range c.hosts {
 		c.mendHost(h)
 	}
-	isRollbackNotDone := func(p report.Problem) bool { return p.Kind == opennebula.KindRollbackNotDone }
-	if state.Services[service(0)].TurnedBack.Pending() && slices.ContainsFunc(w.status().Problems, isRollbackNotDone) {
+	if state.Services[service(0)].TurnedBack.Pending() && w.isAdvised("keepone switchover %s", service(0)) {
 		w.ask(core.AddRequest{RequestKind: core.RequestSwitchover, Service: service(0)})
 	}
 	var named func(*guest) bool
@@ -103,8 +108,10 @@ func (c *cloud) mend() {
 		// After a rollback an operator needs no notice that a VM is not listed as running, or has other disks.
 		obvious := !g.byHand.needsNotice() || (g.byHand == afterRollback && (!g.isIdle() || g.runsOn(c.hostOf(g).n)))
 		if g.terminated && !g.deleted {
+			w.excused.use(excuseLostDriver)
 			c.terminateByHand(g)
 		} else if g.byHand != noHandwork && (obvious || named(g)) {
+			w.excused.use(g.byHand.excuse())
 			c.mendGuest(state, g)
 		}
 	}
@@ -114,8 +121,10 @@ func (c *cloud) mendHost(h *cloudHost) {
 	awaitsReport := h.state == oned.HostError || (h.state == oned.HostInit && h.initByRollback)
 	switch {
 	case h.n.outside && h.n.belied && h.hasMark(markLost):
+		c.w.excused.use(excuseLie)
 		h.n.cut() // it runs although it was proven off: only its next boot counts
 	case awaitsReport && !h.hasMark(markLost) && c.reaches(h.n):
+		c.w.excused.use(excuseSlowMonitoring)
 		c.startAgent(h) // OpenNebula itself would need up to ten minutes
 	}
 }

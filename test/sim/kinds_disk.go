@@ -105,6 +105,7 @@ func (w *World) claim() {
 			return cl != nil && cl.alive && cl.address == img.owner
 		})
 		if img.owner != "" && !running {
+			w.excused.use(excuseLostLock)
 			w.ceph.ban([]string{img.owner})
 			img.owner = ""
 		}

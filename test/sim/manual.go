@@ -21,6 +21,8 @@ var manual = []struct {
 		{"power-cut", "NODE", "The node loses its power, until `boot`"},
 		{"orderly-reboot", "NODE", "`reboot`: the machine announces it, and stops its services and VMs. Its BMC reports on during the self-test, which lasts until the end of the fault"},
 		{"pull-plug", "NODE", "The node and its BMC lose their power. The node boots at the end of the fault"},
+		{"predicted-power-cut", "NODE", "`power-cut`, whose outcome must match what `what-if`, `vm list`, `doctor` and the status have said just before"},
+		{"predicted-pull-plug", "NODE", "The same with the BMC"},
 		{"boot", "NODE", "The node has power again and boots"},
 		{"reboot", "NODE", "The node loses its power, and boots after a quarter of the time given by `for`"},
 		{"reboot-storm", "NODE", "`much` percent of the nodes, this one first, lose their power one after the other and boot"},

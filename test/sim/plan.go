@@ -42,6 +42,7 @@ func Draw(seed uint64) Plan {
 	if shape.Hosts+shape.Guests > 0 && seed%11 > 2 {
 		shape.GuestsAfter = 15 // most faults of a seed are over before the default
 	}
+	shape.Mirrored = shape.Guests > 0 && seed%7 < 2
 	shape.Plans = seed%6 == 4
 	shape.PowerOn = seed%11 < 4 && seed%4 != 1 // not in a cluster of an older version
 	shape.WakeOnLAN = seed%18 == 4
@@ -67,6 +68,11 @@ func Draw(seed uint64) Plan {
 	if shape.Guests > 0 {
 		for range storageFenceEpisodes {
 			p.Episodes = append(p.Episodes, drawStorageFence(rng, shape))
+		}
+	}
+	if shape.Manager == core.ManagerKeepone {
+		for range predictionEpisodes {
+			p.Episodes = append(p.Episodes, drawPrediction(rng, shape))
 		}
 	}
 	return p
@@ -141,6 +147,9 @@ func drawEpisode(rng *rand.Rand, shape Shape) Episode {
 	}
 	if shape.Plans && rng.IntN(2) == 0 {
 		e.Acts = append(e.Acts, drawPlan(rng, shape)...)
+	}
+	if len(e.Acts) == 1 && e.Acts[0].Command == "power-cut" {
+		e.Acts[0].Command = "predicted-power-cut"
 	}
 	slices.SortFunc(e.Acts, func(a, b Act) int { return int(a.At - b.At) })
 	return e

@@ -247,7 +247,7 @@ const maxResumes = 2
 
 // tendRoll is an operator who resumes or stops a roll that has halted.
 func (w *World) tendRoll() {
-	if planned.CurrentRoll(w.raft.newest()).Halted == "" {
+	if planned.CurrentRoll(w.raft.newest()).Halted == "" || !w.isAdvised("keepone roll resume") {
 		return
 	}
 	if w.plant.resumes < maxResumes && w.chance(0.5) {

@@ -111,21 +111,41 @@ func (w *World) hasUnfenceableHolder() bool {
 
 // isDarkOnMains reports whether the front-end is down only because keepone has stopped it or has shut nodes down.
 func (w *World) isDarkOnMains() bool {
-	onMains := w.plant.ups.hasCharge()
+	needsSleepers := !w.hasLeader() && w.anyShutDown(func(*node) bool { return true })
+	isDark := (w.order() != nil || needsSleepers) && w.plant.ups.hasCharge() && !w.serves(0)
+	why := ""
+	if isDark {
+		why = w.startExcuse()
+	}
+	w.excused.during(time.Second, &w.plant, why)
+	return isDark && why == ""
+}
+
+// startExcuse returns what keeps keepone from starting a cluster that has mains power, if anything.
+func (w *World) startExcuse() excuse {
+	order, state := w.order(), w.raft.newest()
 	// During `keepone recover` an operator keeps keeponed stopped on some nodes, and decides which nodes run.
 	isRecovering := (w.raft.recovering || w.raft.forgot) && slices.ContainsFunc(w.nodes, func(n *node) bool { return n.out })
-	isExcused := isRecovering || w.ceph.images[0].needsOperator() || w.hasUnfenceableHolder() || !w.faults.onlyHarmless()
-	if !onMains || isExcused || w.serves(0) {
-		return false
-	}
-	order, state := w.order(), w.raft.newest()
-	if order == nil {
-		needsSleepers := !w.hasLeader() && w.anyShutDown(func(*node) bool { return true })
-		return needsSleepers && w.quorumOnMains()
+	switch {
+	case isRecovering:
+		return excuseLostLog
+	case w.ceph.images[0].needsOperator():
+		return excuseSpoiltUpgrade
+	case w.hasUnfenceableHolder():
+		return excuseNoProof
+	case !w.faults.onlyHarmless():
+		return excuseOtherFault
+	case !w.quorumOnMains():
+		return excuseNoPowerOn
+	case order == nil:
+		return ""
 	}
 	byOperator := (order.By != "" && !order.Drill) || (state.Maintenance.On && !order.Maintenance)
 	stoppedByOperator := state.Services[service(0)].Stopped && !slices.Contains(order.Services, service(0))
-	return !byOperator && !stoppedByOperator && w.quorumOnMains() && slices.ContainsFunc(w.nodes, w.couldHoldOnMains)
+	if byOperator || stoppedByOperator {
+		return excuseOperator
+	}
+	return excuseUnless(slices.ContainsFunc(w.nodes, w.couldHoldOnMains), excuseNoCandidate)
 }
 
 // couldHoldOnMains reports whether a node could run the front-end without an operator. A node that runs although it was
@@ -270,6 +290,7 @@ func (w *World) bootByHand(n *node) {
 	order := w.order()
 	hasMissedStart := n.deviceRepairedAt > n.shutDownAt || n.shutdownTook >= wakeStepTime
 	if w.plan() == "" && hasMissedStart { // the report of the start names this node
+		w.excused.use(excuseNoPowerOn)
 		n.boot()
 		return
 	}
@@ -284,9 +305,11 @@ func (w *World) bootByHand(n *node) {
 	})
 	switch {
 	case isFirst:
+		w.excused.use(excuseNoPowerOn)
 		w.plant.bootedByHand = true
 		n.boot()
 	case w.needsWitness(n) && !w.quorumOnMains() && w.plant.ups.hasCharge():
+		w.excused.use(excuseNoPowerOn)
 		w.cycleByHand(n)
 	}
 }

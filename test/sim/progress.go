@@ -24,10 +24,16 @@ func (c *checks) progress() {
 	for i := range c.down {
 		img, since := c.w.ceph.images[i], c.down[i]
 		img.watchUpgrade(i)
+		isDown := c.w.listed(i) && !c.w.serves(i)
+		// A lone fault has no excuse, but an earlier upgrade may have failed.
+		mayBeExcused := c.lone == 0 || img.awaitsRollback() || img.needsOperator()
+		why := ""
+		if isDown && mayBeExcused {
+			why = c.w.hindrance(i)
+		}
+		c.w.excused.during(lookEvery, img, why)
 		switch {
-		case !c.w.listed(i) || c.w.serves(i) || c.lone == 0 && c.w.hindrance(i) != "":
-			c.down[i] = 0
-		case img.awaitsRollback() || img.needsOperator(): // also beside a lone fault: an earlier upgrade may have failed
+		case !isDown || why != "":
 			c.down[i] = 0
 		case since == 0:
 			c.down[i] = c.w.now
@@ -60,11 +66,11 @@ func (w *World) standing(i int) string {
 func (w *World) hindrance(i int) string {
 	switch img := w.ceph.images[i]; {
 	case img.needsOperator():
-		return "an upgrade has spoilt it, and has ended without a rollback"
+		return excuseSpoiltUpgrade
 	case img.awaitsSilentUpgrade():
-		return "an upgrade has spoilt it, and the node of that command does not respond"
+		return excuseSilentUpgrade
 	case img.awaitsRollback():
-		return "its volume is being rolled back"
+		return excuseRollback
 	}
 	return w.obstacle(i)
 }
@@ -74,34 +80,36 @@ func (w *World) hindrance(i int) string {
 func (w *World) obstacle(i int) string {
 	s, img := w.raft.newest(), w.ceph.images[i]
 	switch {
-	case s.Services[service(i)].Stopped || s.Maintenance.On || s.Maintenance.LeaselessUntil > w.clusterNow():
-		return "an operator wants it so, or did a moment ago"
+	case w.order() != nil && (s.Services[service(i)].Stopped || s.Maintenance.On):
+		return excusePlan
+	case isStoppedByOperator(s, service(i)) || s.Maintenance.On || s.Maintenance.LeaselessUntil > w.clusterNow():
+		return excuseOperator
 	case w.raft.forgot && img.owner != "":
-		return "its lock is of a grant that was lost: an operator has to claim it"
+		return excuseLostLock
 	case w.outdated(i):
-		return "its holder was recovered without the newest grant: an operator has to reboot it"
+		return excuseOutdatedHolder
 	case w.shape.NoAbort && s.Spec.PolicyOf(service(i)).Uses(core.ProofStorage):
-		return "its policy counts on a proof that its target can't give"
+		return excuseImpossiblePolicy
 	case w.holderToFence(i) != nil:
-		return "its target gives no storage proof: an operator has to fence the holder"
+		return excuseNoStorageProof
 	case img.coveted || img.owner == strangerAddr:
-		return "a stranger has its lock, or wants it"
+		return excuseStranger
 	case !w.ceph.well() || img.lingers > 0:
-		return "Ceph is not well"
+		return excuseCeph
 	case w.shape.PowerOffs > 0:
-		return "keepone may have reached its limit of power-offs"
+		return excusePowerOffLimit
 	case w.faults.ofService(service(i)):
-		return "the script has a fault of the service"
+		return excuseServiceFault
 	case w.awaitsRepair(s.Services[service(i)]):
-		return "its container is kept for a repair"
+		return excuseRepair
 	case w.managed() && !w.ring.well():
-		return "Pacemaker is not well, or was told otherwise"
+		return excusePacemaker
 	case w.managed() && w.awaitsAnotherSpoiltService(i):
-		return "Pacemaker waits for the start of another service to fail"
+		return excuseOtherStart
 	case w.managed() && slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
-		return "Pacemaker waits for the fence of a node that keepone does not switch off so soon after an outage"
+		return excuseMayBeBooting
 	case w.managed() && slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.power && w.isDistrusted(n) }):
-		return "Pacemaker waits for the fence of a node whose device has lied, and can't show that it is repaired"
+		return excuseDistrustedDevice
 	}
 	led := false
 	for _, l := range w.raft.voters { // any of them may lead
@@ -110,14 +118,14 @@ func (w *World) obstacle(i int) string {
 		}
 		led = true
 		if !slices.ContainsFunc(w.nodes, func(n *node) bool { return w.couldHold(l, n, service(i)) }) {
-			return "no node could take it"
+			return excuseNoCandidate
 		}
 		if g := s.Services[service(i)].Grant; g != nil && !w.couldEnd(l, g, s.Spec.PolicyOf(service(i)), img.epoch > g.Epoch+1) {
-			return "nothing can prove that its holder is gone"
+			return excuseNoProof
 		}
 	}
 	if !led {
-		return "there is no quorum"
+		return excuseNoQuorum
 	}
 	return ""
 }

@@ -11,17 +11,19 @@ import (
 
 // Outcome is the result of a run.
 type Outcome struct {
-	Plan      Plan
-	Broken    []string // guarantees that were broken
-	Stalled   string   // what did not happen within its time limit; empty: everything did
-	Failovers int
-	Time      time.Duration // of the cluster
-	Calm      time.Duration // of that: skipped, because nothing happened
-	Kinds     map[string]bool
-	Trace     uint64 // checksum: equal runs have equal ones
-	Lines     []string
-	Events    []Event // of the script
-	Log       string  // the same as text, with the State at its end
+	Plan        Plan
+	Broken      []string // guarantees that were broken
+	Stalled     string   // what did not happen within its time limit; empty: everything did
+	Failovers   int
+	Predictions Predictions
+	Excused     Excused
+	Time        time.Duration // of the cluster
+	Calm        time.Duration // of that: skipped, because nothing happened
+	Kinds       map[string]bool
+	Trace       uint64 // checksum: equal runs have equal ones
+	Lines       []string
+	Events      []Event // of the script
+	Log         string  // the same as text, with the State at its end
 }
 
 // Bad reports whether a guarantee or a bound was broken.
@@ -80,6 +82,7 @@ func (w *World) play(p Plan) Outcome {
 	}
 	o.Broken, o.Stalled, o.Failovers, o.Time = w.checks.broken, w.checks.stalled, w.checks.failovers, w.now
 	o.Calm = w.calm
+	o.Predictions, o.Excused = w.predictions, w.excused
 	o.Trace, o.Lines = w.trace.sum, w.trace.lines
 	o.Events, o.Log = w.journal.events, w.journal.text
 	w.end()
@@ -139,7 +142,7 @@ func (w *World) repaired() string {
 // underWay reports whether some service is down that could run. checks.progress limits how long
 // that may take, and so do the checks of VMs and of plans.
 func (w *World) underWay() bool {
-	return slices.Max(w.checks.down) > 0 || w.cloud.isRestarting() || w.plant.darkSince > 0
+	return slices.Max(w.checks.down) > 0 || w.cloud.isRestarting() || w.plant.darkSince > 0 || w.openPredictions > 0
 }
 
 // calmed reports whether the time of every fault is over. Nodes without power stay off.

@@ -27,6 +27,8 @@ type Summary struct {
 	Seeds, Failovers, Violations, Stalls int
 	Time                                 time.Duration // of all clusters
 	Calm                                 time.Duration // of that: skipped, because nothing happened
+	Predictions                          Predictions
+	Excused                              Excused
 	Kinds                                map[string]bool
 	Took                                 time.Duration
 }
@@ -41,7 +43,7 @@ const (
 // continue.
 func Seeds(o Options) Summary {
 	began := time.Now()
-	s := Summary{Kinds: map[string]bool{}}
+	s := Summary{Excused: newExcused(), Kinds: map[string]bool{}}
 	next := make(chan uint64)
 	var mu sync.Mutex
 	var jobs sync.WaitGroup
@@ -74,6 +76,7 @@ func Seeds(o Options) Summary {
 	close(next)
 	jobs.Wait()
 	s.Took = time.Since(began)
+	s.Excused.print(o.Out)
 	fmt.Fprintf(o.Out, "played: %.1f of %.0f cluster hours event by event, the rest was calm\n", (s.Time - s.Calm).Hours(), s.Time.Hours())
 	fmt.Fprintln(o.Out, s.line(o.First))
 	return s
@@ -81,6 +84,8 @@ func Seeds(o Options) Summary {
 
 func (s *Summary) add(o Outcome) {
 	s.Seeds++
+	s.Predictions.add(o.Predictions)
+	s.Excused.add(o.Excused)
 	s.Failovers += o.Failovers
 	s.Time += o.Time
 	s.Calm += o.Calm
@@ -95,8 +100,8 @@ func (s *Summary) add(o Outcome) {
 // line returns the last line of the output. docs/dev/testing.md describes it.
 func (s *Summary) line(first uint64) string {
 	perMinute := float64(s.Failovers) / max(s.Took.Minutes(), 1e-9)
-	return fmt.Sprintf("sim: seeds=%d first=%d failovers=%d cluster_hours=%.0f kinds=%d violations=%d stalls=%d per_minute=%.0f",
-		s.Seeds, first, s.Failovers, s.Time.Hours(), len(s.Kinds), s.Violations, s.Stalls, perMinute)
+	return fmt.Sprintf("sim: seeds=%d first=%d failovers=%d cluster_hours=%.0f kinds=%d violations=%d stalls=%d per_minute=%.0f false_warnings=%d predictions=%d wrong=%d",
+		s.Seeds, first, s.Failovers, s.Time.Hours(), len(s.Kinds), s.Violations, s.Stalls, perMinute, s.Predictions.FalseWarnings, s.Predictions.Made, s.Predictions.Wrong)
 }
 
 // tell prints a scenario, and writes it to the folder for failures.

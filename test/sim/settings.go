@@ -37,6 +37,7 @@ type Shape struct {
 
 	Level          int // of the cluster; 0: the newest
 	NoStorageFence bool
+	Mirrored       bool // another site watches the disks of the VMs
 	GuestsAfter    int  // seconds; 0: the default
 	NoFailure      bool // no machine fails, so none may be harmed
 }
@@ -139,6 +140,7 @@ var settings = []setting{
 		write: func(s Shape) []string { return given(s.GuestsAfter > 0, strconv.Itoa(s.GuestsAfter)) },
 	},
 	toggle("no-failure", "", "No machine fails, so a power-off, a reset, a storage fence or a destroyed VM breaks I10", func(s *Shape) *bool { return &s.NoFailure }),
+	toggle("mirrored", "", "With `guests`: rbd-mirror of another site watches each disk", func(s *Shape) *bool { return &s.Mirrored }),
 	toggle("no-storage-fence", "", "With `guests`: the cluster document has `storage_fence = false`", func(s *Shape) *bool { return &s.NoStorageFence }),
 	{
 		name: "level", args: "N", help: "The cluster has this level, as before `keepone upgrade finalize`. The storage fence needs 17",

@@ -14,31 +14,34 @@ import (
 
 // World is one cluster with everything that it uses.
 type World struct {
-	now      time.Duration // true time since the beginning
-	calm     time.Duration // of that: skipped, because nothing happened
-	watched  bool          // see Watch
-	queue    queue
-	runs     *process // nil: no process runs, but an event
-	rng      *rand.Rand
-	shape    Shape
-	nodes    []*node
-	hosts    []*node // that do not run keepone
-	names    map[core.NodeName]*node
-	net      *network
-	clients  serviceNetwork
-	raft     *raft
-	ceph     *ceph
-	cloud    *cloud // nil: there are no virtual machines
-	plant    plant
-	checks   *checks
-	ring     *ring // nil: no cluster manager
-	trace    *trace
-	faults   *faultSet
-	busy     int // starts, stops and fences that have not ended
-	tokens   int // of requests
-	journal  journal
-	backups  map[core.ServiceName]*backups
-	document core.Spec // what the cluster document has while no fault changes it
+	now             time.Duration // true time since the beginning
+	calm            time.Duration // of that: skipped, because nothing happened
+	watched         bool          // see Watch
+	queue           queue
+	runs            *process // nil: no process runs, but an event
+	rng             *rand.Rand
+	shape           Shape
+	nodes           []*node
+	hosts           []*node // that do not run keepone
+	names           map[core.NodeName]*node
+	net             *network
+	clients         serviceNetwork
+	raft            *raft
+	ceph            *ceph
+	cloud           *cloud // nil: there are no virtual machines
+	plant           plant
+	checks          *checks
+	excused         Excused
+	predictions     Predictions
+	openPredictions int
+	ring            *ring // nil: no cluster manager
+	trace           *trace
+	faults          *faultSet
+	busy            int // starts, stops and fences that have not ended
+	tokens          int // of requests
+	journal         journal
+	backups         map[core.ServiceName]*backups
+	document        core.Spec // what the cluster document has while no fault changes it
 
 	finalizes bool // no node gets an older version again
 }
@@ -46,7 +49,7 @@ type World struct {
 // New creates a cluster without faults.
 func New(shape Shape, verbose bool) *World {
 	w := &World{
-		rng: source(shape.Seed), shape: shape,
+		excused: newExcused(), rng: source(shape.Seed), shape: shape,
 		names: map[core.NodeName]*node{}, backups: map[core.ServiceName]*backups{}, trace: newTrace(verbose), clients: serviceNetwork{unplugged: map[*node]bool{}},
 	}
 	spec := makeSpec(shape)

@@ -174,6 +174,10 @@ func (c *cloud) clientsOf(disk string) (found pkgceph.ImageClients) {
 	if owner := c.disks[disk].owner; owner != "" {
 		found.Owners = []string{owner}
 	}
+	if c.w.shape.Mirrored {
+		const mirror = "203.0.113.9:0/1"
+		found.Watchers, found.Responding = []string{mirror}, []string{mirror}
+	}
 	for _, g := range c.vms {
 		for _, p := range g.copies {
 			switch {

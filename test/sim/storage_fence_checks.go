@@ -40,6 +40,7 @@ func (c *cloud) excuseByClearing(g *guest) {
 	for _, h := range c.hosts {
 		if h.isFenced && h.clearedAt != 0 && c.w.now-h.clearedAt <= verificationLasts {
 			h.exposed = append(h.exposed, g)
+			c.w.excused.use(excuseClearedBlocklist)
 		}
 	}
 }

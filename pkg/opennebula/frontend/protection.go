@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
@@ -45,6 +46,13 @@ func (s *Server) registerProtection(d *feature.Daemon) {
 	d.WhenCurrent(p.monitor.Run)
 	d.Refresh = append(d.Refresh, p.refresh)
 	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnProtection.Set(&own.Extra, p.monitor.Readings()) })
+}
+
+// ReadProtection takes one reading of a front-end on this node, for a given state of Ceph.
+func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, found op.Ceph) (opennebula.ProtectionReport, error) {
+	surveyCeph := func(context.Context) (op.Ceph, error) { return found, nil }
+	hasPlan := func(state *core.State) bool { return s.HasPlan != nil && s.HasPlan(state) }
+	return s.newProtectionServer(surveyCeph, hasPlan).monitor.Report(ctx, service)
 }
 
 func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
@@ -150,15 +158,13 @@ func (p *protectionServer) reportHere(ctx context.Context, request opennebula.Pr
 // read takes one reading of a front-end on this node.
 func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (opennebula.ProtectionReport, error) {
 	var none opennebula.ProtectionReport
-	client, err := p.frontEnd(service)
-	if err != nil {
-		return none, err
-	}
 	restarter, err := p.newRestarter(service)
 	if err != nil {
 		return none, err
 	}
-	restarter.Cloud, err = client.Snapshot(ctx)
+	if client, isOned := restarter.Cloud.(*oned.Client); isOned { // one call replaces one for each VM
+		restarter.Cloud, err = client.Snapshot(ctx)
+	}
 	if err != nil {
 		return none, fmt.Errorf("read OpenNebula's VMs: %w", err)
 	}

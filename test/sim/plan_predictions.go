@@ -1,0 +1,43 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+const predictionEpisodes = 2
+
+// weaknesses are lasting faults and changes that keepone can know of, and that may decide whether the next loss is survived.
+var weaknesses = []string{
+	"bmc-dead", "bmc-dead", "bmc-password", "power-cut", "power-cut", "daemon-down", "disk-full", "link-down",
+	"member-change", "member-change", "ask-drain", "policy-change", "nodes-change",
+}
+
+// drawPrediction draws up to two weaknesses, and the loss of a machine once keepone has had time to notice them.
+func drawPrediction(rng *rand.Rand, shape Shape) Episode {
+	e := Episode{Calm: 10 * time.Minute}
+	lost := drawAct(rng, shape, predictionCommands[rng.IntN(len(predictionCommands))])
+	lost.At, lost.For = time.Second, 0
+	if shape.Hosts > 0 && rng.IntN(3) == 0 {
+		lost.Where = fmt.Sprintf("h%d", 1+rng.IntN(shape.Hosts))
+	}
+	if shape.Guests > 0 && rng.IntN(4) == 0 {
+		e.Acts = append(e.Acts, Act{Command: []string{"vm-never-writes", "vm-writes-elsewhere"}[rng.IntN(2)], Where: lost.Where, Much: 1})
+	}
+	for range rng.IntN(3) {
+		a := drawAct(rng, shape, commandOf(weaknesses[rng.IntN(len(weaknesses))]))
+		a.At, a.For = 0, 0
+		e.Acts = append(e.Acts, a)
+		if a.Command == "member-change" { // neither the leader nor the holder can be removed, so it tries a second node
+			a.At, a.Much = 2*time.Second, a.Much%100+1
+			e.Acts = append(e.Acts, a)
+		}
+		lost.At = noticeTime
+	}
+	e.Acts = append(e.Acts, lost)
+	slices.SortStableFunc(e.Acts, func(a, b Act) int { return cmp.Compare(a.At, b.At) })
+	return e
+}

@@ -1,0 +1,182 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+)
+
+// This file compares what keepone says before the loss of a machine with what then happens.
+
+const (
+	// predictionSlack is how much longer than predicted a failover may take: a second election, and a slow start.
+	predictionSlack = 10 * time.Second
+	// warningTime is how long a service or VM that was predicted to stay down is watched.
+	warningTime = 25 * time.Second
+	// noticeTime is longer than keepone needs to notice a lasting fault: a test of each BMC, and its report.
+	noticeTime = 45 * time.Second
+)
+
+// Predictions counts the verdicts about services and VMs that were compared with the outcome.
+type Predictions struct {
+	Made          int
+	Wrong         int // promises that were not kept
+	FalseWarnings int // it ran although it was predicted to stay down
+}
+
+func (p *Predictions) add(other Predictions) {
+	p.Made += other.Made
+	p.Wrong += other.Wrong
+	p.FalseWarnings += other.FalseWarnings
+}
+
+var predictionCommands = []command{
+	{name: "predicted-power-cut", begin: predicted(false), bound: loneBound},
+	{name: "predicted-pull-plug", begin: predicted(true)},
+}
+
+// verdict is what one command says about one service or VM.
+type verdict struct {
+	source, subject string
+	survives        bool
+	within          time.Duration
+	runs            func() bool
+}
+
+// predicted returns a command that asks for the verdicts, and then cuts the power of a machine.
+func predicted(isUnplugged bool) func(*World, *node, Act) func() {
+	return func(w *World, n *node, _ Act) func() {
+		if !n.power {
+			return w.noEffect()
+		}
+		lose := func(vms opennebula.ProtectionReport) {
+			verdicts := w.verdicts(n, isUnplugged, vms)
+			n.cut()
+			n.isPlugPulled = isUnplugged
+			for _, v := range verdicts {
+				w.watchVerdict(v, n)
+			}
+		}
+		if w.cloud == nil || !w.isPredictable() || w.where("holder").daemon == nil {
+			lose(opennebula.ProtectionReport{})
+			return nil
+		}
+		holder := w.where("holder").daemon
+		w.openPredictions++
+		holder.run(func(p *process) {
+			defer func() { w.openPredictions-- }()
+			vms, _ := holder.frontEnd.ReadProtection(p.ctx(p.within(0)), service(0), w.surveyCeph()) // an empty report promises nothing
+			w.at(0, func() { lose(vms) })
+		})
+		return nil
+	}
+}
+
+// isPredictable reports whether the commands give verdicts. They do not know what Pacemaker would do.
+func (w *World) isPredictable() bool { return !w.managed() && w.hasLeader() && w.allServed() }
+
+// verdicts returns what `what-if`, the status, `doctor` and `vm list` say about the loss of a machine.
+func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.ProtectionReport) []verdict {
+	if !w.isPredictable() {
+		return nil
+	}
+	snapshot := w.snapshot()
+	holder := w.where("holder").name
+	own := snapshot.Facts.Own[holder]
+	opennebula.OwnProtection.Set(&own.Extra, map[core.ServiceName]opennebula.ProtectionReading{service(0): {Summary: vms.Summary, At: vms.At, Basis: vms.Basis}})
+	snapshot.Facts.Own[holder] = own
+	loss := whatif.Loss{Node: lost.name, Unplugged: isUnplugged, Ceph: w.surveyCeph().Survey.Recovery(core.NodeSpec{Name: lost.name})}
+	whatIf, err := report.NewWhatIf(snapshot, statusFeatures, loss)
+	if err != nil { // the machine is not an online member
+		return nil
+	}
+	var all []verdict
+	for i := range w.ceph.images {
+		at := slices.IndexFunc(whatIf.Services, func(s report.WhatIfService) bool { return s.Name == string(service(i)) })
+		if at < 0 || !w.serves(i) {
+			continue
+		}
+		svc := whatIf.Services[at]
+		v := verdict{"what-if", svc.Name, svc.Missing == "", predictionSlack, func() bool { return w.serves(i) && w.ceph.answers() }}
+		if svc.Phases != nil {
+			v.within += time.Duration(svc.Phases.Total * float64(time.Second))
+		}
+		all = append(all, v)
+	}
+	all = append(all, w.verdictsOnVMs(lost, isUnplugged, vms, whatIf)...)
+	return append(all, summaries(report.NewStatus(snapshot, statusFeatures), isUnplugged, all)...)
+}
+
+// verdictsOnVMs returns the verdicts of `vm list` on the VMs of a machine.
+func (w *World) verdictsOnVMs(lost *node, isUnplugged bool, vms opennebula.ProtectionReport, whatIf report.WhatIf) []verdict {
+	within := restartBound
+	if whatIf.IfSilent != nil {
+		within += time.Duration(whatIf.IfSilent.Wait * float64(time.Second))
+	}
+	var all []verdict
+	for _, vm := range vms.VMs {
+		g := w.cloud.vms[vm.ID]
+		if !g.runsOn(lost) || vm.Protection == opennebula.ProtectionUnknown {
+			continue
+		}
+		survives := vm.UnpluggedTarget != "" || (!isUnplugged && vm.Target != "")
+		all = append(all, verdict{"vm list", g.name(), survives, within, func() bool { return w.cloud.runsWell(g) }})
+	}
+	return all
+}
+
+// summaries returns the promises of the status and of `doctor`. Their warnings are about all machines, and so can't be
+// disproved by the loss of one.
+func summaries(s report.Status, isUnplugged bool, details []verdict) []verdict {
+	if isUnplugged && s.Tolerance.NeedsBMC {
+		return nil
+	}
+	isDoubtful := func(c op.Check) bool { return !c.OK || c.Note }
+	var sources []string
+	if s.Tolerance.Answer == report.ToleranceYes {
+		sources = append(sources, "status")
+	}
+	if !slices.ContainsFunc(report.ToleranceChecks(s.Tolerance), isDoubtful) {
+		sources = append(sources, "doctor")
+	}
+	var all []verdict
+	for _, source := range sources {
+		for _, v := range details {
+			v.source, v.survives = source, true
+			all = append(all, v)
+		}
+	}
+	return all
+}
+
+// watchVerdict compares a verdict with the outcome. It waits for a lease first, because a service outlives its quorum.
+func (w *World) watchVerdict(v verdict, lost *node) {
+	w.predictions.Made++
+	w.openPredictions++
+	deadline := w.now + v.within
+	if !v.survives {
+		deadline = w.now + warningTime
+	}
+	var look func()
+	look = func() {
+		runs := v.runs()
+		switch {
+		case !runs && w.now < deadline:
+			w.at(lookSettled, look)
+			return
+		case !runs && v.survives:
+			w.predictions.Wrong++
+			w.checks.breaks("%s has promised that %s survives the loss of %s, and it is down after %s", v.source, v.subject, lost.name, v.within)
+		case runs && !v.survives:
+			w.predictions.FalseWarnings++
+			w.say("%s has warned that %s would not survive the loss of %s, and it runs", v.source, v.subject, lost.name)
+		}
+		w.openPredictions--
+	}
+	w.at(w.document.Timing.Lease+2*time.Second, look)
+}

@@ -1,0 +1,93 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	history "github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+// This file gives the operator and the checks what the commands of keepone would show.
+
+var statusFeatures = []report.Feature{opennebula.Status, opennebula.ProtectionStatus, planned.Status}
+
+// status returns what `keepone status` shows. The cluster has a leader.
+func (w *World) status() report.Status { return report.NewStatus(w.snapshot(), statusFeatures) }
+
+// snapshot returns what the leader gives to the command line.
+func (w *World) snapshot() op.Snapshot {
+	leader := w.raft.leader
+	state := *leader.daemon.state()
+	facts := op.Facts{
+		Self: leader.name, Leader: leader.name, Quorum: true, Now: leader.daemon.clusterNow(), At: w.wall(),
+		View: leader.daemon.observer.View(state, leader.read(), w.raft.voterNames()), Own: map[core.NodeName]op.Own{},
+		Links: leader.daemon.linkAges(), BMC: map[core.NodeName]string{},
+	}
+	outlook := readiness.NewCephOutlook(state.Spec, w.surveyCeph(), facts.Now)
+	for _, n := range w.nodes {
+		if n.daemon != nil {
+			own := op.Own{Ceph: outlook}
+			opennebula.OwnRepairs.Set(&own.Extra, n.daemon.frontEnd.RepairsLeft())
+			facts.Own[n.name] = own
+		}
+	}
+	for _, machine := range state.Spec.Machines() {
+		facts.BMC[machine.Name], _ = state.BMCProblem(facts.View, machine.Name)
+	}
+	return op.Snapshot{State: state, Facts: facts}
+}
+
+// surveyCeph returns the layout of the simulated Ceph. Its pools need no particular OSD.
+func (w *World) surveyCeph() op.Ceph {
+	if !w.ceph.answers() {
+		return op.Ceph{Problem: "Ceph does not answer"}
+	}
+	survey := pkgceph.Survey{Access: pkgceph.Access{MarksDown: true}}
+	if !w.shape.Converged {
+		return op.Ceph{Survey: survey}
+	}
+	for i, n := range w.nodes {
+		name := string(n.name)
+		if i < w.ceph.monitors() {
+			survey.Layout.Monitors = append(survey.Layout.Monitors, pkgceph.Monitor{Name: name, Host: name, InQuorum: n.alive()})
+		}
+		survey.Layout.OSDs = append(survey.Layout.OSDs, pkgceph.OSD{ID: i, Host: name, Up: n.alive()})
+	}
+	return op.Ceph{Survey: survey}
+}
+
+// isAdvised reports whether a card of the status prints a command, and does not say to wait.
+func (w *World) isAdvised(format string, args ...any) bool {
+	if !w.hasLeader() {
+		return false
+	}
+	command := "`" + fmt.Sprintf(format, args...) + "`"
+	return slices.ContainsFunc(w.status().Cards, func(c report.Card) bool {
+		return !c.Wait && strings.Contains(strings.Join(c.Steps, " "), command)
+	})
+}
+
+// isStoppedByOperator reports whether a service is stopped, and not by a plan. A plan has to undo its own requests.
+func isStoppedByOperator(s *core.State, name core.ServiceName) bool {
+	if !s.Services[name].Stopped {
+		return false
+	}
+	for _, r := range slices.Backward(s.Requests) {
+		if r.Kind == core.RequestStop && r.Service == name {
+			return history.PlanOf(r.By) == history.NoPlan
+		}
+	}
+	return true
+}
+
+func isOperatorsMaintenance(s *core.State) bool {
+	return s.Maintenance.On && history.PlanOf(s.Maintenance.Reason) == history.NoPlan
+}
