@@ -135,7 +135,7 @@ func (s ProtectionSummary) Text() string {
 		parts = append(parts, fmt.Sprintf("%d only by the storage fence", s.VMs.StorageOnly))
 	}
 	if s.VMs.Unknown > 0 {
-		parts = append(parts, fmt.Sprintf("%d not checked yet", s.VMs.Unknown))
+		parts = append(parts, fmt.Sprintf("%d unknown", s.VMs.Unknown))
 	}
 	text := strings.Join(parts, ", ") + "."
 	switch {

@@ -1,7 +1,10 @@
 package sim
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -282,6 +285,23 @@ func (c *cloud) describeDomains(n *node, script string) string {
 	return b.String()
 }
 
+// dumpDomains returns the output of libvirt.Host.Dump for all VMs of a machine.
+func (c *cloud) dumpDomains(n *node) string {
+	var packed bytes.Buffer
+	out := gzip.NewWriter(&packed)
+	for _, g := range c.vms {
+		if p := g.copyOn(n); p != nil {
+			fmt.Fprintf(out, "<domain><name>one-%d</name><devices>", g.id)
+			for _, disk := range p.disks {
+				fmt.Fprintf(out, "<disk type='network'><source protocol='rbd' name='%s'/></disk>", disk)
+			}
+			fmt.Fprint(out, "</devices></domain>")
+		}
+	}
+	_ = out.Close() // it writes to memory
+	return "keepone-domains " + base64.StdEncoding.EncodeToString(packed.Bytes()) + "\nkeepone-end\n"
+}
+
 // askLibvirt returns the VMs that a machine runs.
 func (c *cloud) askLibvirt(ctx context.Context, n *node) (libvirt.Domains, error) {
 	if c == nil {
@@ -332,6 +352,9 @@ func (c *cloud) runOverSSH(ctx context.Context, n *node, script string) (code in
 func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int, output string) {
 	if strings.Contains(script, "outcome=") {
 		return 0, c.stopDomains(ctx, n, script)
+	}
+	if strings.Contains(script, "| gzip") {
+		return 0, c.dumpDomains(n)
 	}
 	if !strings.Contains(script, "--name") {
 		return 0, c.describeDomains(n, script)

@@ -26,7 +26,24 @@ type Needs struct {
 	Drivers   []string
 	Priority  int  // KEEPONE_PRIORITY. A higher one starts first
 	NoRestart bool // KEEPONE_RESTART = "no"
+
+	NICs     []NIC
+	Topology Topology
+	// BootFiles means that its kernel or initrd comes from a files datastore, and so lies in its directory.
+	BootFiles bool
+	// Portable contains the words of KEEPONE_PORTABLE, see Part.
+	Portable []string
 }
+
+// NIC is a network interface of a VM.
+type NIC struct {
+	MAC    string `xml:"MAC"`
+	Bridge string `xml:"BRIDGE"`
+	Device string `xml:"PHYDEV"` // that OpenNebula adds to the bridge, or empty
+}
+
+// Link returns the interface of a host that connects the NIC to its network.
+func (n NIC) Link() string { return cmp.Or(n.Device, n.Bridge) }
 
 // WritableImages returns all its writable disks on Ceph.
 func (n Needs) WritableImages() []string { return slices.Concat(n.Images, n.SharedImages) }
@@ -61,6 +78,11 @@ type vmTemplate struct {
 	Disks        []vmDisk     `xml:"DISK"`
 	Raw          []rawSection `xml:"RAW"`
 	ContextDisk  string       `xml:"CONTEXT>DISK_ID"`
+	NICs         []NIC        `xml:"NIC"`
+	Kernel       string       `xml:"OS>KERNEL_DS"`
+	Initrd       string       `xml:"OS>INITRD_DS"`
+	Topology     element      `xml:"TOPOLOGY"`
+	NUMANodes    []element    `xml:"NUMA_NODE"`
 }
 
 // userTemplate contains the attributes that the owner of a VM can change.
@@ -70,6 +92,7 @@ type userTemplate struct {
 	Requirements string `xml:"SCHED_REQUIREMENTS"`
 	Priority     string `xml:"KEEPONE_PRIORITY"`
 	Restart      string `xml:"KEEPONE_RESTART"`
+	Portable     string `xml:"KEEPONE_PORTABLE"`
 }
 
 type vmDisk struct {
@@ -97,6 +120,10 @@ func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
 	n := Needs{Size: Size{Memory: memory << 10, CPU: int64(math.Round(cpu * 100))}, PCI: len(t.PCI) > 0}
 	n.Priority, _ = strconv.Atoi(strings.TrimSpace(u.Priority))
 	n.NoRestart = slices.Contains([]string{"no", "false", "0"}, strings.ToLower(strings.TrimSpace(u.Restart)))
+	n.NICs = t.NICs
+	n.Topology = topologyOf(t.Topology, t.NUMANodes)
+	n.BootFiles = t.Kernel != "" || t.Initrd != ""
+	n.Portable = append(n.Portable, strings.Fields(strings.ReplaceAll(strings.ToLower(u.Portable), ",", " "))...)
 	for _, text := range []string{t.Requirements, u.Requirements} {
 		if strings.TrimSpace(text) != "" {
 			n.Requirements = append(n.Requirements, text)

@@ -27,7 +27,8 @@ type Offer struct {
 	// them for a VM that has none.
 	Firmware, TPM string
 	// Raw is what RAW of the host's template, or else of its cluster's, adds to each VM.
-	Raw Raw
+	Raw  Raw
+	NUMA NUMA
 	// Heard is the time of the host's newest monitoring data, by the front-end's clock and in whole seconds.
 	// It is zero if there is none, or if oned did not return the monitoring data.
 	Heard time.Time
@@ -130,6 +131,7 @@ func offerOf(host element) Offer {
 		Firmware:      vmDefault(host, "OS", "FIRMWARE"),
 		TPM:           vmDefault(host, "TPM", "MODEL"),
 		Raw:           parseRaw(vmDefault(host, "RAW")),
+		NUMA:          numaOf(share),
 		Attributes:    map[string][]string{},
 		document:      &host,
 	}

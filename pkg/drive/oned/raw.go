@@ -43,6 +43,8 @@ type domainElement struct {
 	Mode     string          `xml:"mode,attr"`
 	Firmware string          `xml:"firmware,attr"`
 	Value    string          `xml:"value,attr"`
+	Other    []xml.Attr      `xml:",any,attr"`
+	Text     string          `xml:",chardata"`
 	Children []domainElement `xml:",any"`
 }
 

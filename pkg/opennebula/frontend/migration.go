@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -101,9 +102,22 @@ func (s *Server) predictMigrationHere(ctx context.Context, _ string, order guest
 		return opennebula.Migration{}, err
 	}
 	spec := s.Cluster.State().Spec
-	migration, err := restart.PredictMigration(ctx, reader, &spec, order.Service, order.Node)
+	predict := restart.PredictMigration
+	if s.migratesLive(ctx, order.Service) {
+		predict = restart.PredictLiveMigration
+	}
+	migration, err := predict(ctx, reader, &spec, order.Service, order.Node)
 	if err != nil {
 		return opennebula.Migration{}, unanswered(order.Service, err)
 	}
 	return migration, nil
+}
+
+// readLiveSetting prints the line that enables live migrations, which is in oned.conf from OpenNebula 7 on.
+var readLiveSetting = []string{"grep", "-shE", `^\s*LIVE_RESCHEDS\s*=\s*"?1`, "/etc/one/oned.conf", "/etc/one/sched.conf"}
+
+// migratesLive reports whether the scheduler of a front-end is known to migrate VMs live.
+func (s *Server) migratesLive(ctx context.Context, service core.ServiceName) bool {
+	_, lines, _ := s.execIn(service)(ctx, readLiveSetting)
+	return strings.Contains(lines, "LIVE_RESCHEDS")
 }

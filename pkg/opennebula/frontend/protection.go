@@ -13,9 +13,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -37,6 +39,7 @@ type protectionServer struct {
 	surveyCeph func(context.Context) (op.Ceph, error)
 	// lastSurvey is Ceph's newest response. It needs no lock, because the monitor takes one reading at a time.
 	lastSurvey ceph.Survey
+	inspectors map[core.ServiceName]*protection.Inspector // needs none either
 }
 
 func (s *Server) registerProtection(d *feature.Daemon) {
@@ -56,7 +59,7 @@ func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, f
 }
 
 func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
-	p := &protectionServer{Server: s, surveyCeph: surveyCeph}
+	p := &protectionServer{Server: s, surveyCeph: surveyCeph, inspectors: map[core.ServiceName]*protection.Inspector{}}
 	p.monitor = protection.NewMonitor(protection.Config{Node: s.Node, Cluster: s.Cluster, Read: p.read, HasPlan: hasPlan, Log: s.Log})
 	return p
 }
@@ -178,7 +181,37 @@ func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (
 	if err != nil {
 		return none, fmt.Errorf("read OpenNebula: %w", err)
 	}
+	if _, restarts := opennebula.Restarts(&in.Snapshot.State, service); restarts {
+		if err := p.inspectHosts(ctx, restarter, &in); err != nil {
+			return none, err
+		}
+	}
 	return protection.Assess(in)
+}
+
+// inspectHosts adds what the hosts show. It repeats the forecast if their networks have changed.
+func (p *protectionServer) inspectHosts(ctx context.Context, restarter *restart.Restarter, in *protection.Input) error {
+	service := in.Service
+	if p.inspectors[service] == nil {
+		reach := func(host string) protection.Hypervisor {
+			return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) { return p.login(ctx, service, host, script) })}
+		}
+		p.inspectors[service] = &protection.Inspector{Reach: reach}
+	}
+	in.Inspected = p.inspectors[service].Inspect(ctx, in.Forecast)
+	state := &in.Snapshot.State
+	command, err := protection.MissingLinksOf(state, service).Update(in.Forecast, in.Inspected.Links).Store(state, service)
+	if command == nil || err != nil {
+		return err
+	}
+	if err := p.Commit(ctx, command); err != nil {
+		return fmt.Errorf("store the networks of the hosts: %w", err)
+	}
+	if *state, err = core.Apply(*state, core.Entry{Command: command}); err != nil { // this node may not have applied it yet
+		return err
+	}
+	in.Forecast, err = restarter.ForecastAll(ctx, state, in.Snapshot.Facts.View)
+	return err
 }
 
 // cephSurvey returns Ceph's layout, or the last one that is known. Without any, Ceph counts as running elsewhere, as

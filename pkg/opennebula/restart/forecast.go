@@ -73,7 +73,7 @@ func (r *Restarter) ForecastAll(ctx context.Context, state *core.State, view cor
 	for _, vm := range s.VMs {
 		needs := s.Details[vm.ID].Needs
 		forecast.VMs = append(forecast.VMs, protection.VM{
-			VM: vm, Priority: needs.Priority, NoRestart: needs.NoRestart, IfPoweredOff: ifPoweredOff[vm.ID], IfCutOff: ifCutOff[vm.ID],
+			VM: vm, Details: s.Details[vm.ID], Priority: needs.Priority, NoRestart: needs.NoRestart, IfPoweredOff: ifPoweredOff[vm.ID], IfCutOff: ifCutOff[vm.ID],
 		})
 	}
 	return forecast, nil
@@ -178,6 +178,8 @@ func (s *inventory) placeSimulated(l simulatedLoss, lost *host, records map[int]
 		switch {
 		case rank == rankRequirements:
 			l.kinds[vm] = opennebula.ReasonRequirements
+		case rank == rankNetwork:
+			l.kinds[vm] = opennebula.ReasonNetwork
 		case rank == rankRules:
 			l.kinds[vm] = opennebula.ReasonVMGroup
 		case rank == rankCapacity:

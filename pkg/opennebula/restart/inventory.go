@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
@@ -21,13 +22,14 @@ const maxReason = 160
 // inventory is what one pass knows about OpenNebula and its hosts.
 type inventory struct {
 	cloud.Inventory
-	now     time.Time // by the clock of this node, which is also OpenNebula's
-	at      core.Time // the same moment
-	started time.Time // of the front-end. Operations that began before have lost their driver
-	history []core.Event
-	hosts   []*host
-	rules   map[int]oned.Rules
-	asked   bool // the hosts have been queried for their running VMs
+	missingLinks protection.MissingLinks
+	now          time.Time // by the clock of this node, which is also OpenNebula's
+	at           core.Time // the same moment
+	started      time.Time // of the front-end. Operations that began before have lost their driver
+	history      []core.Event
+	hosts        []*host
+	rules        map[int]oned.Rules
+	asked        bool // the hosts have been queried for their running VMs
 	// isPartial means that VMs contains only those that concern the losses.
 	isPartial   bool
 	isReused    map[int]bool // VMs whose details are those of an earlier pass
@@ -101,6 +103,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 	s := &inventory{
 		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started, history: state.History,
 		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
+		missingLinks: protection.MissingLinksOf(state, r.Service),
 	}
 	if turn := state.Services[r.Service].TurnedBack; turn.Cause != "" {
 		s.turned = s.wall(turn.At)

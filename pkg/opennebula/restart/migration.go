@@ -16,6 +16,18 @@ import (
 // PredictMigration returns which VMs of a front-end could not be migrated away from a node now. It places them as a restart
 // does. A wrong prediction may shut a VM down, so in doubt a VM counts as movable.
 func PredictMigration(ctx context.Context, reader Reader, spec *core.Spec, service core.ServiceName, node core.NodeName) (opennebula.Migration, error) {
+	return predictMigration(ctx, reader, spec, service, node, migrationObstacle)
+}
+
+// PredictLiveMigration is PredictMigration for a front-end with LIVE_RESCHEDS = 1.
+func PredictLiveMigration(ctx context.Context, reader Reader, spec *core.Spec, service core.ServiceName, node core.NodeName) (opennebula.Migration, error) {
+	return predictMigration(ctx, reader, spec, service, node, liveMigrationObstacle)
+}
+
+// obstacleFunc returns why OpenNebula does not migrate a VM to any host, or "".
+type obstacleFunc func(id int, d oned.Details, host oned.Offer) string
+
+func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, service core.ServiceName, node core.NodeName, obstacle obstacleFunc) (opennebula.Migration, error) {
 	pools, err := cloud.Read(ctx, reader)
 	if err != nil {
 		return opennebula.Migration{}, err
@@ -62,7 +74,7 @@ func PredictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 		return opennebula.Migration{}, err
 	}
 
-	reasons := s.placeMigrations(leaving, source)
+	reasons := s.placeMigrations(leaving, source, obstacle)
 	for _, id := range leaving {
 		details := s.Details[id]
 		vm := opennebula.MigratingVM{Service: service, ID: id, Name: names[id]}
@@ -82,13 +94,13 @@ func PredictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 }
 
 // placeMigrations returns the reason for each of the VMs that can't leave its host.
-func (s *inventory) placeMigrations(vms []int, source *host) map[int]string {
+func (s *inventory) placeMigrations(vms []int, source *host, obstacle obstacleFunc) map[int]string {
 	reasons := map[int]string{}
 	moves := plan{}
 	records := map[int]*vmRecord{}
 	for _, id := range vms {
 		details := s.Details[id]
-		reasons[id] = migrationObstacle(id, details, source.Offer)
+		reasons[id] = obstacle(id, details, source.Offer)
 		if reasons[id] != "" {
 			continue
 		}
@@ -128,6 +140,16 @@ func migrationObstacle(id int, d oned.Details, host oned.Offer) string {
 		return "its disk is a block device of " + host.Name
 	}
 	return ""
+}
+
+func liveMigrationObstacle(id int, d oned.Details, host oned.Offer) string {
+	switch {
+	case d.Needs.Topology.IsPinned:
+		return "OpenNebula does not migrate a VM with pinned processors live"
+	case vmstate.UsesDriver(d, "virtiofs"):
+		return "OpenNebula does not migrate a VM with a virtiofs disk live"
+	}
+	return migrationObstacle(id, d, host)
 }
 
 // needsRepair reports whether the VM stays in its state until an operator acts.

@@ -194,6 +194,7 @@ func (p placer) choose(vm int, d decision) decision {
 	offer, needs := p.offers[d.target.ID], p.Details[vm].Needs
 	offer.Free.Memory -= needs.Memory
 	offer.Free.CPU -= needs.CPU
+	offer.NUMA, _ = offer.NUMA.Reserve(needs.Topology)
 	offer.VMs = append(offer.VMs, vm)
 	p.where[vm] = d.target.ID
 	p.given[d.target.ID]++
@@ -235,6 +236,7 @@ func lacks(room, size oned.Size) int {
 const (
 	rankNone = iota
 	rankRequirements
+	rankNetwork
 	rankRules
 	rankCapacity
 	rankRefused
@@ -259,14 +261,20 @@ func (p placer) objection(vm int, d *oned.Details, h *host) (text string, rank i
 			return "no other host meets its requirement " + core.Truncate(requirement, maxReason), rankRequirements
 		}
 	}
+	if link := p.missingLinks.For(d.Needs, h.ID); link != "" {
+		return "no host that it may use has the network interface " + link, rankNetwork
+	}
 	if !p.groupAllows(vm, h.ID) {
 		return "its VM group allows no other host", rankRules
 	}
+	_, lackInNUMA := offer.NUMA.Reserve(d.Needs.Topology)
 	switch refused := p.records[vm].refusedHosts[h.ID]; {
 	case offer.Free.Memory < d.Needs.Memory:
 		return "no host that it may use has enough free memory", rankCapacity
 	case offer.Free.CPU < d.Needs.CPU:
 		return "no host that it may use has enough free CPU", rankCapacity
+	case lackInNUMA != "":
+		return "no host that it may use has enough free " + lackInNUMA, rankCapacity
 	case refused.isRecent(p.now):
 		return refused.text, rankRefused
 	}

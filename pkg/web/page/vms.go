@@ -131,7 +131,7 @@ var protectionLabels = map[opennebula.Protection]label{
 	opennebula.ProtectionBMCOnly:     {"only with the BMC", urgencySoon},
 	opennebula.ProtectionStorageOnly: {"only by the storage fence", urgencySoon},
 	opennebula.ProtectionNone:        {"not protected", urgencySoon},
-	opennebula.ProtectionUnknown:     {"not checked yet", ""},
+	opennebula.ProtectionUnknown:     {"unknown", ""},
 	opennebula.ProtectionExcluded:    {"excluded", ""},
 }
 

@@ -77,9 +77,9 @@ func circumstancesOf(state *core.State, hosts []opennebula.HostProtection, hasPl
 // riskOf classifies a VM. Partial protection is a risk only if the storage fence is broken: a broken fence device has a
 // notification of its own, and the other causes are how the cluster was built.
 func (c circumstances) riskOf(vm opennebula.VMProtection) risk {
-	isExposed := vm.Protection == opennebula.ProtectionNone || hasKind(vm.Reasons, opennebula.ReasonStorageFenceBroken)
+	isExposed := vm.Protection == opennebula.ProtectionNone || hasKind(vm.Reasons, opennebula.ReasonStorageFenceBroken, opennebula.ReasonUnknownPart)
 	switch {
-	case vm.Protection == opennebula.ProtectionUnknown, vm.Protection == opennebula.ProtectionNotRunning:
+	case vm.Protection == opennebula.ProtectionUnknown && !isExposed, vm.Protection == opennebula.ProtectionNotRunning:
 		return undecided
 	case !isExposed:
 		return safe

@@ -3,6 +3,8 @@
 //
 //	protection.go  the protection of each VM, and the summary; does no I/O
 //	host.go        what the loss of one host would mean; does no I/O
+//	inspect.go     reads the devices of VMs and the networks of hosts
+//	links.go       which networks each host lacks; does no I/O
 //	notice.go      decides when VMs are reported; does no I/O
 //	monitor.go     reads OpenNebula regularly and on request, and commits the events
 package protection
@@ -39,6 +41,7 @@ type Host struct {
 // VM is a VM with its outcome for each kind of fence.
 type VM struct {
 	oned.VM
+	Details                oned.Details
 	Priority               int
 	NoRestart              bool
 	IfPoweredOff, IfCutOff Outcome
@@ -53,11 +56,12 @@ type Outcome struct {
 
 // Input is all that the protection of a front-end's VMs depends on.
 type Input struct {
-	Service  core.ServiceName
-	Snapshot op.Snapshot // with the facts of a settled leader
-	Features []report.Feature
-	Ceph     ceph.Survey
-	Forecast Forecast
+	Service   core.ServiceName
+	Snapshot  op.Snapshot // with the facts of a settled leader
+	Features  []report.Feature
+	Ceph      ceph.Survey
+	Forecast  Forecast
+	Inspected Inspected
 }
 
 const (
@@ -123,6 +127,10 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	case vm.NoRestart:
 		out.Protection = opennebula.ProtectionExcluded
 		return out
+	case state.Failed:
+		out.Protection = opennebula.ProtectionNone
+		out.Reasons = because(opennebula.ReasonDown, "it is down, in the state "+state.Name, "`onevm show` names the cause. After the repair: `onevm recover --retry`")
+		return out
 	case host == nil || vm.IfPoweredOff == Outcome{}:
 		out.Protection = opennebula.ProtectionUnknown
 		return out
@@ -132,7 +140,9 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	if slices.Contains(host.Fencing, opennebula.FenceByPDU) {
 		unplugged = vm.IfPoweredOff
 	}
-	always := slices.Concat(in.reasonsOf(vm.IfPoweredOff), host.always)
+	obstacles, doubts := in.Inspected.VMs[vm.ID].reasons(vm)
+	doubts = append(doubts, in.doubtsAboutTargets(vm)...)
+	always := slices.Concat(in.reasonsOf(vm.IfPoweredOff), obstacles, host.always)
 	ifUnplugged := in.reasonsOf(unplugged)
 	if len(ifUnplugged) == 0 { // otherwise a repair of the host would not help
 		ifUnplugged = host.ifUnplugged
@@ -150,6 +160,9 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	case len(host.ofDevice) > 0 && len(ifUnplugged) > 0:
 		out.Protection = opennebula.ProtectionNone
 		out.Reasons = slices.Concat(host.ofDevice, ifUnplugged)
+	case len(doubts) > 0:
+		out.Protection = opennebula.ProtectionUnknown
+		out.Reasons = doubts
 	case len(host.ofDevice) > 0:
 		out.Protection = opennebula.ProtectionStorageOnly
 		out.Reasons = host.ofDevice
@@ -166,6 +179,22 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	return out
 }
 
+// doubtsAboutTargets returns a reason if a VM has a network, and the interfaces of its host or of a target are not known.
+func (in *Input) doubtsAboutTargets(vm VM) []opennebula.Reason {
+	if len(vm.Details.Needs.NICs) == 0 {
+		return nil
+	}
+	for i := range in.Forecast.Hosts {
+		h := &in.Forecast.Hosts[i]
+		isInvolved := h.ID == vm.HostID || h.Name == vm.IfPoweredOff.Target || h.Name == vm.IfCutOff.Target
+		if _, isRead := in.Inspected.Links[h.ID]; isInvolved && !isRead {
+			return because(opennebula.ReasonNotInspected, "keepone can't read the network interfaces of "+h.Name,
+				fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", in.Service))
+		}
+	}
+	return nil
+}
+
 // reasonsOf returns the reason of an outcome with its advice, or nothing if the VM would start.
 func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 	if o.Target != "" {
@@ -178,7 +207,7 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 		advice = "move it to a datastore on Ceph, or " + accept
 	case opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM:
 		advice = "remove the device, or " + accept
-	case opennebula.ReasonUEFI:
+	case opennebula.ReasonUEFI, opennebula.ReasonLocalFiles:
 		advice = "use a system datastore on a shared file system, or " + accept
 	case opennebula.ReasonOutsideCeph:
 		advice = "add a switched PDU as a fence device of its host, or move its disks to Ceph"
@@ -186,6 +215,8 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 		advice = "free capacity on the other hosts, or add a host. KEEPONE_PRIORITY decides which VMs get the room"
 	case opennebula.ReasonRequirements:
 		advice = "change its SCHED_REQUIREMENTS, or make a second host meet them"
+	case opennebula.ReasonNetwork:
+		advice = "configure that interface on another host"
 	case opennebula.ReasonVMGroup:
 		advice = "relax the rules of its VM group, or add a host"
 	case opennebula.ReasonNoOtherHost:
@@ -208,5 +239,6 @@ func hasKind(reasons []opennebula.Reason, kinds ...opennebula.ReasonKind) bool {
 
 // isTiedToHost reports whether the VM could not move in any cluster.
 func isTiedToHost(vm opennebula.VMProtection) bool {
-	return hasKind(vm.Reasons, opennebula.ReasonLocalDisks, opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM, opennebula.ReasonUEFI)
+	return hasKind(vm.Reasons, opennebula.ReasonLocalDisks, opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM, opennebula.ReasonUEFI,
+		opennebula.ReasonLocalFiles, opennebula.ReasonNFSLocks)
 }

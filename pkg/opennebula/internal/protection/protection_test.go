@@ -165,6 +165,7 @@ func TestProtectionOfAVM(t *testing.T) {
 		"no forecast":                  {func(in *Input) { in.Forecast.VMs[0].IfPoweredOff = Outcome{} }, "unknown /"},
 		"two reasons":                  {both(waitsFor(opennebula.ReasonTPM), standalone), "unprotected / tpm no-guard"},
 		"excluded":                     {func(in *Input) { in.Forecast.VMs[0].NoRestart = true }, "excluded /"},
+		"failed to boot":               {func(in *Input) { in.Forecast.VMs[0].LCM = oned.LCMBootFailure }, "unprotected / down"},
 		"powered off":                  {func(in *Input) { in.Forecast.VMs[0].State = oned.StatePoweroff }, "not-running /"},
 	} {
 		in := healthyInput()
@@ -182,8 +183,8 @@ func TestProtectionOfAVM(t *testing.T) {
 
 func TestSummaryPromisesOnlyWhatHolds(t *testing.T) {
 	for want, change := range map[string]func(*Input){
-		"2 of 2 VMs are protected.":       func(*Input) {},
-		"1 of 2 VMs are protected.":       waitsFor(opennebula.ReasonPCI),
+		"2 of 2 VMs are protected.":                                          func(*Input) {},
+		"1 of 2 VMs are protected.":                                          waitsFor(opennebula.ReasonPCI),
 		"1 of 2 VMs are protected. The cluster can't afford to lose a.":      waitsFor(opennebula.ReasonCapacity),
 		"1 of 2 VMs are protected, 1 only while the host's BMC responds.":    outsideCeph,
 		"0 of 2 VMs are protected, 2 only by the storage fence.":             brokenBMC,

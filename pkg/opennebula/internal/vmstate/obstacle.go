@@ -52,6 +52,8 @@ func ClassifyObstacle(d oned.Details, host oned.Offer, storage Storage) (kind op
 		return opennebula.ReasonTPM, "the state of its TPM is only on " + host.Name
 	case hasLocalUEFIVariables(d, host):
 		return opennebula.ReasonUEFI, "its UEFI variables are only on " + host.Name
+	case d.Needs.BootFiles && !slices.Contains(sharedDirectoryDrivers, d.Last().Driver):
+		return opennebula.ReasonLocalFiles, "its kernel from the files datastore is only on " + host.Name
 	}
 	return "", ""
 }

@@ -1,0 +1,217 @@
+package protection
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+)
+
+const (
+	// domainLifetime is how long the domain of a VM is not read again, unless OpenNebula has changed the VM.
+	domainLifetime = time.Hour
+	// inspectionTimeout leaves the rest of a reading its time. The next reading continues with the other hosts.
+	inspectionTimeout = 30 * time.Second
+	hostsAtOnce       = 4
+)
+
+// Hypervisor is a host as the front-end reaches it.
+type Hypervisor interface {
+	Dump(ctx context.Context, vms []int) (map[int]string, error)
+	Mounts(ctx context.Context, files []string) (map[string]libvirt.Mount, error)
+	Links(context.Context) (libvirt.Links, error)
+}
+
+// Inspector reads from the hosts what OpenNebula does not know: the real devices and files of each VM, and the networks
+// of each host. It takes one inspection at a time.
+type Inspector struct {
+	Reach func(host string) Hypervisor
+
+	domains map[int]Inspection
+}
+
+// Inspection is what the host of a VM has shown. The zero value means that nothing ties the VM to its host.
+type Inspection struct {
+	Unknown    []oned.Part
+	KeepsLocks bool   // an NFS server would keep the locks of the dead host on its disks
+	Failure    string // why it could not be inspected
+
+	of string // the configuration that was inspected
+	at time.Time
+}
+
+// Inspected is the result of Inspect, by the IDs of VMs and hosts.
+type Inspected struct {
+	VMs   map[int]Inspection
+	Links map[int]libvirt.Links
+}
+
+// hostResult is what one host has responded.
+type hostResult struct {
+	domains map[int]Inspection
+	links   *libvirt.Links // nil if they were not read
+}
+
+// Inspect reads each host that is up. It reads their links only if some VM has a network.
+func (i *Inspector) Inspect(ctx context.Context, f Forecast) Inspected {
+	ctx, cancel := clock.WithTimeout(ctx, inspectionTimeout)
+	defer cancel()
+	onHost := map[int][]VM{}
+	hasNetworks := false
+	for _, vm := range f.VMs {
+		if vm.State == oned.StateActive && !vm.NoRestart {
+			onHost[vm.HostID] = append(onHost[vm.HostID], vm)
+			hasNetworks = hasNetworks || len(vm.Details.Needs.NICs) > 0
+		}
+	}
+	hosts := slices.DeleteFunc(slices.Clone(f.Hosts), func(h Host) bool { return !h.HasLibvirt() || (h.Machine.Name != "" && h.Machine.State != power.Up) })
+	results := make([]hostResult, len(hosts))
+	var next atomic.Int64
+	var workers clock.Group
+	for range hostsAtOnce {
+		workers.Go(ctx, func(ctx context.Context) {
+			for at := int(next.Add(1)) - 1; at < len(hosts); at = int(next.Add(1)) - 1 {
+				results[at] = i.inspectHost(ctx, hosts[at], onHost[hosts[at].ID], hasNetworks)
+			}
+		})
+	}
+	workers.Wait()
+	i.domains = map[int]Inspection{}
+	links := map[int]libvirt.Links{}
+	for at, result := range results {
+		maps.Copy(i.domains, result.domains)
+		if result.links != nil {
+			links[hosts[at].ID] = *result.links
+		}
+	}
+	return Inspected{VMs: i.domains, Links: links}
+}
+
+func (i *Inspector) inspectHost(ctx context.Context, h Host, vms []VM, readsLinks bool) hostResult {
+	hypervisor := i.Reach(h.Name)
+	result := hostResult{domains: map[int]Inspection{}}
+	var due []VM
+	for _, vm := range vms {
+		last := i.domains[vm.ID]
+		// A doubt is read again each time, so that a repair shows at once.
+		isSettled := last.Failure == "" && !last.KeepsLocks && len(unvouched(last.Unknown, vm)) == 0
+		if isSettled && last.of == configurationOf(vm) && clock.Since(ctx, last.at) < domainLifetime {
+			result.domains[vm.ID] = last
+		} else {
+			due = append(due, vm)
+		}
+	}
+	found, err := inspectVMs(ctx, hypervisor, due)
+	for _, vm := range due {
+		one, runs := found[vm.ID]
+		switch {
+		case err != nil:
+			one.Failure = "keepone can't read its devices on " + h.Name + ": " + core.Truncate(err.Error(), maxDetail)
+		case !runs:
+			one.Failure = "libvirt on " + h.Name + " does not list it"
+		}
+		one.of, one.at = configurationOf(vm), clock.Now(ctx)
+		result.domains[vm.ID] = one
+	}
+	if readsLinks && err == nil {
+		if links, err := hypervisor.Links(ctx); err == nil {
+			result.links = &links
+		}
+	}
+	return result
+}
+
+// configurationOf returns a string that changes when a VM is started, moved or given other devices.
+func configurationOf(vm VM) string {
+	return fmt.Sprint(vm.HostID, vm.Details.Last().Run.Unix(), vm.Details.Needs)
+}
+
+func unvouched(parts []oned.Part, vm VM) []oned.Part {
+	return slices.DeleteFunc(slices.Clone(parts), func(p oned.Part) bool { return vm.Details.Needs.Vouches(p.Name) })
+}
+
+// inspectVMs returns the result for each of the VMs that runs on a host.
+func inspectVMs(ctx context.Context, hypervisor Hypervisor, vms []VM) (map[int]Inspection, error) {
+	var ids []int
+	for _, vm := range vms {
+		ids = append(ids, vm.ID)
+	}
+	dumps, err := hypervisor.Dump(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	domains := map[int]oned.Domain{}
+	var files []string
+	for _, vm := range vms {
+		if dumps[vm.ID] == "" {
+			continue
+		}
+		if domains[vm.ID], err = vm.Details.ReadDomain(vm.ID, dumps[vm.ID]); err != nil {
+			return nil, err
+		}
+		files = append(files, domains[vm.ID].Files...)
+	}
+	mounts, err := hypervisor.Mounts(ctx, files)
+	found := map[int]Inspection{}
+	for vm, domain := range domains {
+		one := Inspection{Unknown: domain.Unknown}
+		for _, file := range domain.Files {
+			one.addFile(file, mounts[file])
+		}
+		found[vm] = one
+	}
+	return found, err
+}
+
+// sharedFileSystems let another host open a file once its writer is dead.
+var sharedFileSystems = []string{libvirt.BlockDevice, "ceph", "fuse.ceph-fuse", "fuse.glusterfs", "gfs2", "ocfs2"}
+
+func (i *Inspection) addFile(file string, mount libvirt.Mount) {
+	isNFS := mount.Type == "nfs" || mount.Type == "nfs4"
+	hasLocalLocks := slices.ContainsFunc(mount.Options, func(option string) bool {
+		return option == "nolock" || option == "local_lock=all" || option == "local_lock=posix"
+	})
+	switch {
+	case slices.Contains(sharedFileSystems, mount.Type), isNFS && hasLocalLocks:
+	case mount.Type == "nfs": // version 3 has no lease
+		i.KeepsLocks = true
+	case isNFS:
+		i.Unknown = append(i.Unknown, oned.Part{Name: "nfs", Detail: "the server may keep the locks of a dead host for longer than keepone tries to start the VM"})
+	default:
+		i.Unknown = append(i.Unknown, oned.Part{Name: "file", Detail: file + " on " + cmp.Or(mount.Type, "an unknown file system")})
+	}
+}
+
+// reasons returns what certainly keeps a VM down, and what may.
+func (i Inspection) reasons(vm VM) (obstacles, doubts []opennebula.Reason) {
+	const maxNamed = 3
+	if i.KeepsLocks && !vm.Details.Needs.Vouches("nfs") {
+		obstacles = because(opennebula.ReasonNFSLocks, "its disks are on NFS version 3, whose server keeps the locks of a dead host", "mount the datastore with local_lock=all")
+	}
+	if i.Failure != "" {
+		return obstacles, because(opennebula.ReasonNotInspected, i.Failure, "if that lasts, check libvirt on the host and the front-end's login there")
+	}
+	var texts, names []string
+	for _, part := range unvouched(i.Unknown, vm) {
+		if !slices.Contains(names, part.Name) {
+			names = append(names, part.Name)
+			texts = append(texts, core.Truncate(part.String(), maxDetail))
+		}
+	}
+	if len(names) == 0 {
+		return obstacles, nil
+	}
+	return obstacles, because(opennebula.ReasonUnknownPart, "keepone can't tell whether this works on another host: "+strings.Join(texts[:min(len(texts), maxNamed)], ", "),
+		fmt.Sprintf("if it does, add %q to KEEPONE_PORTABLE in its template", core.Truncate(strings.Join(names, ", "), maxDetail)))
+}
