@@ -42,6 +42,7 @@ func (c *Conn) use(volume core.VolumeSpec, img *rbd.Image) (storage.Checked, err
 	}
 	state := c.poolStates()
 	found.Paused = state.paused()
+	found.BalancesReads = len(state.Primaries) > 0
 	for _, part := range parts {
 		if part.written && state.full(part.pool) && !slices.Contains(found.Full, part.pool) {
 			found.Full = append(found.Full, part.pool)
@@ -173,8 +174,9 @@ func writeIfThere(ioctx *rados.IOContext, name string) error {
 
 // poolStates contains the pools in Ceph's osdmap, from `osd dump`.
 type poolStates struct {
-	Flags string
-	Pools []struct {
+	Flags     string
+	Primaries []struct{} `json:"pg_upmap_primaries"`
+	Pools     []struct {
 		Name  string `json:"pool_name"`
 		Flags string `json:"flags_names"`
 	}

@@ -50,6 +50,8 @@ type Checked struct {
 	Paused bool `json:",omitempty"`
 	// NoCutOff is why the target of a LUN can give no storage proof.
 	NoCutOff string `json:",omitempty"`
+	// BalancesReads means that the osdmap has pg-upmap-primary entries, which the kernel's client does not support.
+	BalancesReads bool `json:",omitempty"`
 }
 
 // Waits returns why Ceph would delay a holder's writes indefinitely, or "" if it would not.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -33,10 +34,14 @@ type kernelClient struct {
 	user      func() (name, keyring string) // nil: the key is not checked
 	checkType func(cephkey.Type) error
 
+	balancesReads atomic.Bool // according to the last check of Ceph
+
 	mu      sync.Mutex
 	last    kernelCheck
 	content [sha256.Size]byte // digest of the keyring at the last check
 }
+
+var errReadBalancer = errors.New("the kernel does not support the pg-upmap-primary entries of Ceph's read balancer, which `ceph osd dump` lists")
 
 // kernelCheck is a result of kernelClient.check.
 type kernelCheck struct {
@@ -66,6 +71,9 @@ func isUnsupported(err error) bool {
 
 // check returns why the kernel can't map images, or nil if it can. It reads the key's type at each call.
 func (k *kernelClient) check(ctx context.Context, isNeeded bool) error {
+	if k.balancesReads.Load() {
+		return errReadBalancer
+	}
 	keyType, isNew := k.keyType()
 	k.mu.Lock()
 	last := k.last

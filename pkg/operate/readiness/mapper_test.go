@@ -233,3 +233,19 @@ func TestDoctorShowsMappers(t *testing.T) {
 		t.Errorf("got\n%s", got)
 	}
 }
+
+func TestReadBalancerRulesOutTheKernel(t *testing.T) {
+	n := newKeyedNode(t, cephkey.AES)
+	n.ceph.caps.Checked = &worker.Checked{BalancesReads: true}
+	if ready := n.round(t.Context(), "krbd"); ready.OK || !strings.Contains(ready.Reason, "pg-upmap-primary") {
+		t.Errorf("krbd: %+v", ready)
+	}
+	ready := n.round(t.Context(), "auto")
+	if mapper := n.storage.Mapper(t.Context(), core.VolumeSpec{Mapper: "auto"}); !ready.OK || mapper.Name != "librbd" {
+		t.Errorf("auto: %+v with %+v", ready, mapper)
+	}
+	n.ceph.caps.Checked = &worker.Checked{}
+	if ready := n.storage.CheckNow(t.Context(), stateWithMapper("krbd"))["one"]; !ready.OK {
+		t.Errorf("without the entries: %+v", ready)
+	}
+}

@@ -143,7 +143,8 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	if s.kernel.keyringChanged() { // the open connections prove nothing about the new key
 		s.forgetChecks()
 	}
-	mapper, kernelErr := s.kernel.choose(ctx, svc.Volume)
+	configured := svc.Volume
+	mapper, kernelErr := s.kernel.choose(ctx, configured)
 	svc.Volume.Mapper = mapper.Name // some checks depend on the client
 	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
@@ -156,6 +157,9 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	checked, err := s.checkCeph(ctx, svc)
 	if err != nil {
 		ready.Reason = withKeyProblem(err, kernelErr)
+	}
+	if err == nil && storageOf(svc.Volume).inCeph && s.kernel.balancesReads.Swap(checked.BalancesReads) != checked.BalancesReads {
+		_, kernelErr = s.kernel.choose(ctx, configured)
 	}
 	ready.CanCutOff = err == nil && checked.NoCutOff == ""
 	if checked.NoCutOff != "" && state.Spec.PolicyOf(svc.Name).Uses(core.ProofStorage) {

@@ -30,9 +30,12 @@ const (
 // messenger takes the kernel's connection options from those that Ceph's configuration has for all
 // mappings, because a cluster may require them. It drops the other options, such as reads from
 // replicas, which may return an old holder's late writes (I6).
-func messenger(defaults string) string {
+func messenger(from Cluster) string {
 	mode := ""
-	for _, option := range strings.Split(defaults, ",") {
+	if strings.Contains(from.Monitors, "v2:") && !strings.Contains(from.Monitors, "v1:") {
+		mode = ",ms_mode=prefer-crc" // before Ceph 20, rbd uses protocol 1 by default
+	}
+	for _, option := range strings.Split(from.Options, ",") {
 		option = strings.TrimSpace(option)
 		if strings.HasPrefix(option, "ms_mode=") {
 			mode = "," + option
@@ -52,7 +55,7 @@ func argv(v storage.Volume, from Cluster) []string {
 		args = append(args, "--mon_host", from.Monitors)
 	}
 	return append(args, "device", "map", "--options",
-		fmt.Sprintf("exclusive,noshare,lock_timeout=%d,osd_request_timeout=%d%s", lockSeconds, requestSeconds, messenger(from.Options)), v.Spec.Name())
+		fmt.Sprintf("exclusive,noshare,lock_timeout=%d,osd_request_timeout=%d%s", lockSeconds, requestSeconds, messenger(from)), v.Spec.Name())
 }
 
 // Cluster is what a mapping needs to know about Ceph.

@@ -73,3 +73,15 @@ func TestMapFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestMonitorsWithoutProtocol1GetAMode(t *testing.T) {
+	for from, want := range map[Cluster]string{
+		{Monitors: "[v2:10.0.0.1:3300,v1:10.0.0.1:6789]"}:           "",
+		{Monitors: "[v2:10.0.0.1:3300]"}:                            ",ms_mode=prefer-crc",
+		{Monitors: "[v2:10.0.0.1:3300]", Options: "ms_mode=secure"}: ",ms_mode=secure",
+	} {
+		if got := messenger(from); got != want {
+			t.Errorf("%+v: %q, want %q", from, got, want)
+		}
+	}
+}

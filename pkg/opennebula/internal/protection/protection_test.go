@@ -130,6 +130,7 @@ func assess(t *testing.T, in *Input) opennebula.ProtectionReport {
 }
 
 func TestProtectionOfAVM(t *testing.T) {
+	const bootFailure = 36
 	for name, c := range map[string]struct {
 		change func(*Input)
 		want   string // the protection, both targets, and the reasons
@@ -165,7 +166,7 @@ func TestProtectionOfAVM(t *testing.T) {
 		"no forecast":                  {func(in *Input) { in.Forecast.VMs[0].IfPoweredOff = Outcome{} }, "unknown /"},
 		"two reasons":                  {both(waitsFor(opennebula.ReasonTPM), standalone), "unprotected / tpm no-guard"},
 		"excluded":                     {func(in *Input) { in.Forecast.VMs[0].NoRestart = true }, "excluded /"},
-		"failed to boot":               {func(in *Input) { in.Forecast.VMs[0].LCM = oned.LCMBootFailure }, "unprotected / down"},
+		"failed to boot":               {func(in *Input) { in.Forecast.VMs[0].LCM = bootFailure }, "unprotected / down"},
 		"powered off":                  {func(in *Input) { in.Forecast.VMs[0].State = oned.StatePoweroff }, "not-running /"},
 	} {
 		in := healthyInput()
