@@ -69,7 +69,7 @@ func TestAvailability(t *testing.T) {
 func apply(t *testing.T, s *core.State, v core.View, now time.Time) (commands int) {
 	t.Helper()
 	for ; commands < 10; commands++ {
-		c, err := next(s, func() core.View { return v }, now)
+		c, err := next(s, func() core.View { return v }, time.Time{}, now)
 		if err != nil || c == nil {
 			break
 		}
@@ -151,6 +151,22 @@ func TestOpenGapOutlastsTheHistory(t *testing.T) {
 		a := ledgerOf(&s, event.DecodeAll(events[2:]), "front").availability(report.Service{}, reporttest.StartTime.Add(1000*time.Second))
 		if a.Down != c.down || a.Planned != c.planned {
 			t.Errorf("%s: %+v", name, a)
+		}
+	}
+}
+
+func TestTimeBeforeARecoveryCountsAsABound(t *testing.T) {
+	for lost, want := range map[string]bool{"a w": true, "a": false, "b w": false, "": false} {
+		s, v := cluster()
+		marked := reporttest.StartTime.Add(time.Hour)
+		apply(t, &s, v, marked)
+		for name := range strings.FieldsSeq(lost) {
+			delete(v.Nodes, core.NodeName(name))
+		}
+		command, err := next(&s, func() core.View { return v }, marked.Add(20*time.Second), marked.Add(24*time.Second))
+		put, isMark := command.(core.SetRow)
+		if !isMark || (put.EventKind == core.EventBlackout) != want || (want && put.Phases.Total() != 24*time.Second) {
+			t.Errorf("without %q: %+v, %v", lost, command, err)
 		}
 	}
 }

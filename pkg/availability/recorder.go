@@ -39,13 +39,14 @@ type recorder struct {
 
 // Run returns when ctx is cancelled.
 func (k recorder) Run(ctx context.Context) {
+	started := clock.Now(ctx)
 	for wait := pollInterval; clock.Pause(ctx, wait) == nil; {
 		wait = pollInterval
 		state, _ := k.Cluster.Watch()
 		if !k.Leads() || !state.HasTables() {
 			continue
 		}
-		command, err := next(&state, func() core.View { return k.View(state) }, clock.Now(ctx))
+		command, err := next(&state, func() core.View { return k.View(state) }, started, clock.Now(ctx))
 		if command != nil && err == nil {
 			limited, cancel := clock.WithTimeout(ctx, commitTimeout)
 			_, err = k.Cluster.Propose(limited, command)
@@ -58,15 +59,16 @@ func (k recorder) Run(ctx context.Context) {
 	}
 }
 
-// next returns the command that is due, or nil.
-func next(s *core.State, view func() core.View, now time.Time) (core.Command, error) {
+// next returns the command that is due, or nil. started is when this daemon started.
+func next(s *core.State, view func() core.View, started, now time.Time) (core.Command, error) {
 	boots := map[core.NodeName]core.BootID{}
 	for name, node := range s.Nodes {
 		boots[name] = node.BootID
 	}
 	mark, _ := markTable.Get(s, markKey)
-	if age := now.Sub(mark.Wall); age >= markInterval || age < 0 || !maps.Equal(boots, mark.Value) {
-		return newMark(s, view(), mark, boots, now)
+	isFirst := mark.Wall.Before(started) && !now.Before(started)
+	if age := now.Sub(mark.Wall); isFirst || age >= markInterval || age < 0 || !maps.Equal(boots, mark.Value) {
+		return newMark(s, view(), mark, boots, isFirst, now)
 	}
 	old := s.History[:max(0, len(s.History)-maxUnrecorded)]
 	for _, spec := range s.Spec.Services {
@@ -81,8 +83,8 @@ func next(s *core.State, view func() core.View, now time.Time) (core.Command, er
 }
 
 // newMark returns the next mark, with an event if there was a blackout since the last one. It returns nil until
-// State contains the current boot of each online node.
-func newMark(s *core.State, v core.View, last table.Row[map[core.NodeName]core.BootID], boots map[core.NodeName]core.BootID, now time.Time) (core.Command, error) {
+// State contains the current boot of each online node. isFirst means that the last mark is older than this daemon.
+func newMark(s *core.State, v core.View, last table.Row[map[core.NodeName]core.BootID], boots map[core.NodeName]core.BootID, isFirst bool, now time.Time) (core.Command, error) {
 	for name, boot := range boots {
 		node := v.Nodes[name]
 		isBootOutdated := node.Live == core.LiveOnline && node.BootID != boot
@@ -92,7 +94,8 @@ func newMark(s *core.State, v core.View, last table.Row[map[core.NodeName]core.B
 	}
 	put, err := markTable.Put(s, markKey, boots)
 	elapsed := now.Sub(last.Wall)
-	if elapsed > 0 && wasBlackout(s, v, last.Value, boots) {
+	isUnmeasured := wasBlackout(s, v, last.Value, boots) || (isFirst && wasRecovered(s, v, last))
+	if elapsed > 0 && isUnmeasured {
 		put.EventKind = core.EventBlackout
 		put.Phases = &core.Phases{Detect: elapsed}
 		put.Reason = fmt.Sprintf("most nodes were off at the same time, for up to %s", terminal.Duration(elapsed.Seconds()))
@@ -118,6 +121,28 @@ func wasBlackout(s *core.State, v core.View, before, now map[core.NodeName]core.
 		return false
 	}
 	return !s.AtRest() && !hasSurvivingHolder(s, before, v)
+}
+
+// wasRecovered reports whether this node leads without a majority of the former nodes, as after `keepone recover`, and
+// a service has lost its holder with them. Its failover counts only from the start of this daemon.
+func wasRecovered(s *core.State, v core.View, last table.Row[map[core.NodeName]core.BootID]) bool {
+	lost := map[core.NodeName]bool{}
+	for name := range last.Value {
+		if v.Nodes[name].Live != core.LiveOnline {
+			lost[name] = true
+		}
+	}
+	if 2*len(lost) < len(last.Value) {
+		return false
+	}
+	for _, svc := range s.Services {
+		if !svc.Stopped && lost[svc.LastHolder] {
+			return true
+		}
+	}
+	return slices.ContainsFunc(s.History, func(e core.Event) bool {
+		return e.Kind == core.EventGrant && event.Decode(e).Cause == core.CauseFailover && lost[e.From] && e.Wall.After(last.Wall)
+	})
 }
 
 // hasSurvivingHolder reports whether a node that ran a service has stayed on. That node reports the exact outage.

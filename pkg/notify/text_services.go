@@ -28,6 +28,9 @@ func (w *writer) runsAgain(o *outage.Outage, first event.Record, knowsFirst bool
 	if answer.Phases != nil {
 		took = max(took, answer.Phases.Total())
 	}
+	if o.ManagerStop.ID != 0 {
+		took = max(took, answer.At.Sub(o.ManagerStop.At))
+	}
 	isFirstRun := isFirstRun(o)
 	isStart := o.Started && answer.Kind == core.EventStarted // From is where it ran before its stop
 	hasMoved := answer.From != "" && answer.From != holder && !isStart

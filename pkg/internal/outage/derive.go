@@ -63,6 +63,7 @@ func Derive(s *core.State, records []event.Record, earlier ...Earlier) History {
 	for _, r := range records {
 		t.add(r)
 	}
+	t.attributeManagerStops()
 	t.drilled = map[core.ServiceName]bool{}
 	for service := range t.holders {
 		t.drilled[service] = t.isDrill(service, true)

@@ -14,6 +14,9 @@ const (
 // Began returns the wall clock at which users lost the service. For a Blackout that is the earliest possible time.
 func (o *Outage) Began() time.Time {
 	began := o.First.Wall.Add(-o.First.Silence())
+	if o.ManagerStop.ID != 0 && o.ManagerStop.Wall.Before(began) {
+		began = o.ManagerStop.Wall
+	}
 	if o.End.Phases == nil {
 		return began
 	}

@@ -5,6 +5,7 @@
 //	outage.go      the result
 //	derive.go      Derive, and the requests of operators
 //	services.go    what each event means for a service
+//	manager.go     stops by Pacemaker
 //	nodes.go       what each event means for a node
 //	plans.go       which nodes a roll or the power plan keeps out of use
 //	leaderless.go  which losses began while there was no leader
@@ -66,6 +67,7 @@ type Outage struct {
 	Failure     event.Record  // the newest failure of the service itself
 	Blocked     event.Record  // the newest reason why the service can't be started
 	NetworkLost event.Record  // the problem from which the service has moved away
+	ManagerStop event.Record  // Pacemaker's stop of the container, if that came before First
 	order       event.Cause   // who or what ordered it
 	release     event.Record  // the order to release the service because of a problem
 	firstFault  *event.Record // the first sign that it is not going as planned

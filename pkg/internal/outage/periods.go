@@ -51,7 +51,7 @@ func (o *Outage) periods() []Period {
 	}
 	switch {
 	case o.Kind == Stopped:
-		return []Period{o.period(o.First, o.End, true)}
+		return []Period{o.period(o.First, o.End, fault == nil)}
 	case o.Kind != Interruption:
 		return []Period{o.period(o.First, o.End, false)}
 	case fault == nil:

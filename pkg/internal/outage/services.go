@@ -22,8 +22,11 @@ func (t *tracker) interrupt(service core.ServiceName, r event.Record) *Outage {
 
 // confirm is interrupt for an event about the service itself.
 func (t *tracker) confirm(r event.Record) *Outage {
-	end(t.stopped, r)
 	o := t.interrupt(r.Service, r)
+	if stop := t.stopped[r.Service]; stop != nil && isManagerStop(stop.First) {
+		o.ManagerStop = stop.First
+	}
+	end(t.stopped, r)
 	o.confirmed = true
 	return o
 }
@@ -152,7 +155,9 @@ func (t *tracker) stop(r event.Record) {
 // the container to run yet.
 func (t *tracker) addPromotion(r event.Record) {
 	t.holders[r.Service] = r.Node
-	if o := t.interrupted[r.Service]; o != nil && o.GoesAsOrdered() {
+	o := t.interrupted[r.Service]
+	wasRunning := o == nil && t.stopped[r.Service] == nil
+	if (wasRunning && isManagerStop(r)) || (o != nil && o.GoesAsOrdered()) {
 		end(t.interrupted, r)
 		t.stopped[r.Service] = t.open(Stopped, r.Service, r)
 	}
