@@ -23,10 +23,11 @@ const (
 
 // fault is one planned fault. Equal seeds plan equal faults.
 type fault struct {
-	kind   *faultKind
-	on     role
-	hold   time.Duration // from its start to its repair
-	beside *fault        // begins halfway through this one
+	kind        *faultKind
+	on          role
+	hold        time.Duration // from its start to its repair
+	beside      *fault        // begins halfway through this one
+	isPredicted bool          // it lasts until its outcome can be compared with keepone's verdicts
 }
 
 // faultKind is a kind of fault. storm.repair repairs its effects, except for what it hands to
@@ -83,7 +84,7 @@ var sharedFaults = []*faultKind{
 	{name: "daemon-away", says: "keeponed of %s is killed for good", shortest: 2 * second, longest: 8 * second, strike: onNode(haltDaemon)},
 	{name: "quorum-lost", says: "keeponed is killed for good on all but %s", shortest: 2 * second, longest: 6 * second, strike: haltOthers},
 	{name: "container-killed", says: "the container's processes on %s are killed", shortest: second, longest: 3 * second, beside: true, needs: commandAccess | sshAccess, strike: killContainer},
-	{name: "cut-bmc-dead", says: "%s loses its power, and its BMC too", shortest: 6 * second, longest: 9 * second, resets: powerLost, strike: cutWith(func(b *lab.BMC) error { b.StopAnswering(); return nil })},
+	{name: deadBMC, says: "%s loses its power, and its BMC too", shortest: 6 * second, longest: 9 * second, resets: powerLost, strike: cutWith(func(b *lab.BMC) error { b.StopAnswering(); return nil })},
 	{name: "cut-bmc-slow", says: "%s loses its power, and its BMC is slow", shortest: 5 * second, longest: 9 * second, resets: powerLost, strike: cutWith(func(b *lab.BMC) error { b.DelayAnswers(3 * second); return nil })},
 	{name: "cut-bmc-password", says: "%s loses its power, and its BMC knows another password", shortest: 6 * second, longest: 9 * second, resets: powerLost, strike: cutWithPassword},
 	{name: "cut-bmc-swapped", says: "%s loses its power, and its BMC's cable is swapped with another's", shortest: 6 * second, longest: 9 * second, resets: powerLost, strike: cutWithSwap},

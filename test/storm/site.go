@@ -32,6 +32,7 @@ type site struct {
 	rest   time.Duration // for a healthy cluster to clean up: the next stop of a contained holder may come after a minute
 
 	phasesSlack time.Duration // a failover may have taken longer than its users noticed: the holder may have served on after its last heartbeat
+	accuracy    time.Duration // of the recorded downtime after the loss of one node
 	arrived     time.Duration // from the first answer of a front-end to the event in the history
 	clocks      time.Duration // largest difference between the clocks of two nodes, or of a node and the lab
 	down        time.Duration // silence after which a node may be powered off: `down` in the document, less one heartbeat
@@ -42,21 +43,21 @@ var sites = map[string]*site{
 	"namespaces": {
 		says: "namespaces", kinds: sharedFaults, stretch: 1, users: 4, perFault: 30 * second, grace: 7 * time.Minute,
 		ask: 5 * second, order: 5 * second, strike: 40 * second, help: 40 * second, well: 2 * time.Minute, rest: 90 * second,
-		phasesSlack: 5 * second, arrived: 3 * second, down: 2800 * time.Millisecond,
+		accuracy: 2 * second, phasesSlack: 5 * second, arrived: 3 * second, down: 2800 * time.Millisecond,
 	},
 	// An OSD needs some seconds to start, and Ceph up to half a minute to notice a daemon that hangs.
 	"cloud": {
 		says: "namespaces, with Ceph's daemons and virtual machines on them", cloud: true, kinds: sharedFaults, stretch: 1, users: 2,
 		perFault: time.Minute, grace: 10 * time.Minute,
 		ask: 10 * second, order: 5 * second, strike: 40 * second, help: 80 * second, well: 3 * time.Minute, rest: 90 * second,
-		phasesSlack: 5 * second, arrived: 3 * second, down: 2800 * time.Millisecond,
+		accuracy: 2 * second, phasesSlack: 5 * second, arrived: 3 * second, down: 2800 * time.Millisecond,
 	},
 	// Virtual machines without KVM boot in half a minute. machines.SlowTiming has the cluster's timing
 	// there.
 	"vm": {
 		says: "virtual machines", machines: true, kinds: append(machineFaults, sharedFaults...), stretch: 3, users: 2, perFault: 4 * time.Minute, grace: 25 * time.Minute,
 		ask: 20 * second, order: 30 * second, strike: 3 * time.Minute, help: 3 * time.Minute, well: 6 * time.Minute, rest: 3 * time.Minute,
-		phasesSlack: 20 * second, arrived: 15 * second, clocks: 2 * second, down: 12500 * time.Millisecond,
+		accuracy: 15 * second, phasesSlack: 20 * second, arrived: 15 * second, clocks: 2 * second, down: 12500 * time.Millisecond,
 	},
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +36,7 @@ type storm struct {
 	gaps   []time.Duration // outages seen by users, one for each fault with a failover
 	wrong  []string        // guarantees that were broken
 
+	predictions predictions
 	unexplained []string // errors in the history
 	explained   []explanation
 
@@ -69,8 +71,12 @@ func (s *storm) rage(ctx context.Context) (verdict, error) {
 	if err := s.remember(ctx); err != nil {
 		return verdict{}, err
 	}
-	for len(s.wrong) == 0 && time.Since(s.began) < s.orders.Duration && (s.orders.Faults == 0 || s.faults < s.orders.Faults) {
-		if err := s.endure(ctx, s.plan.next()); err != nil {
+	for round := 0; len(s.wrong) == 0 && time.Since(s.began) < s.orders.Duration && (s.orders.Faults == 0 || s.faults < s.orders.Faults); round++ {
+		f, isPredicted := s.predictedFault(round)
+		if !isPredicted {
+			f = s.plan.next()
+		}
+		if err := s.endure(ctx, f); err != nil {
 			return verdict{}, err
 		}
 	}
@@ -80,10 +86,20 @@ func (s *storm) rage(ctx context.Context) (verdict, error) {
 // endure injects one fault and the one beside it, repairs them, and waits until the cluster has
 // recovered.
 func (s *storm) endure(ctx context.Context, f fault) error {
-	began := time.Now()
 	first, words := s.target(ctx, f.on)
+	var said *forecast
+	if f.isPredicted {
+		var err error
+		if said, err = s.forecastLoss(ctx, f, first); err != nil {
+			return err
+		}
+	}
+	began := time.Now()
 	if err := s.strike(ctx, f, first, words); err != nil {
 		return err
+	}
+	if said != nil {
+		s.compare(ctx, said, began)
 	}
 	if f.beside != nil {
 		if err := errors.Join(harness.Pass(ctx, f.hold/2), s.strikeBeside(ctx, f, first)); err != nil {
@@ -108,7 +124,7 @@ func (s *storm) endure(ctx context.Context, f fault) error {
 	if err := s.remember(ctx); err != nil {
 		return err
 	}
-	s.after(began, repaired, known)
+	s.after(began, repaired, known, f.isPredicted)
 	return nil
 }
 
@@ -359,7 +375,7 @@ func (s *storm) past() []harness.Event {
 }
 
 // after logs the effect of a fault: the events in the history, and what users noticed.
-func (s *storm) after(struck, repaired time.Time, known int) {
+func (s *storm) after(struck, repaired time.Time, known int, isSingleLoss bool) {
 	past := s.past()
 	gap := s.users.LongestGap(struck).Length()
 	failovers := 0
@@ -369,6 +385,9 @@ func (s *storm) after(struck, repaired time.Time, known int) {
 			failovers++
 			if told := e.Phases["total"]; told > gap.Seconds()+s.site.phasesSlack.Seconds() {
 				s.unexplained = append(s.unexplained, fmt.Sprintf("the history says that the failover to epoch %d took %.1f s, its users waited for %.1f s", e.Epoch, told, gap.Seconds()))
+			}
+			if told := e.Phases["total"]; isSingleLoss && math.Abs(told-gap.Seconds()) > s.site.accuracy.Seconds() {
+				s.unexplained = append(s.unexplained, fmt.Sprintf("the downtime before epoch %d is recorded as %.1f s, but was %.1f s", e.Epoch, told, gap.Seconds()))
 			}
 			s.tell.Say("        failover %s → %s by the proof of %s, epoch %d, %.1f s", e.From, e.To, e.Proof, e.Epoch, e.Phases["total"])
 		case "switchover":

@@ -37,6 +37,7 @@ type verdict struct {
 	Resets        int      `json:"resets"`
 	Broken        bool     `json:"broken"` // a guarantee was broken, which a busy machine does not excuse
 	Violations    []string `json:"violations"`
+	predictions
 }
 
 // print prints the findings and the line of figures.
@@ -44,8 +45,9 @@ func (v verdict) print(out io.Writer) error {
 	for _, words := range v.Violations {
 		fmt.Fprintf(out, "violation (seed %d, lab %s, manager %s): %s\n", v.Seed, v.Lab, v.Manager, words)
 	}
-	fmt.Fprintf(out, "chaos: seed=%d seconds=%d faults=%d kinds=%d failovers=%d rto_median=%.1f rto_max=%.1f acked=%d lost=%d double_writers=%d unexplained=%d left_behind=%d resets=%d\n",
+	fmt.Fprintf(out, "chaos: seed=%d seconds=%d faults=%d kinds=%d failovers=%d rto_median=%.1f rto_max=%.1f acked=%d lost=%d double_writers=%d unexplained=%d left_behind=%d resets=%d",
 		v.Seed, v.Seconds, v.Faults, v.Kinds, v.Failovers, v.RTOMedian, v.RTOMax, v.Acked, v.Lost, v.DoubleWriters, v.Unexplained, v.LeftBehind, v.Resets)
+	fmt.Fprintf(out, " false_warnings=%d predictions=%d wrong=%d\n", v.FalseWarnings, v.Made, v.Wrong)
 	var broken error
 	if v.Broken {
 		broken = lab.ErrBroken
@@ -77,7 +79,7 @@ func (s *storm) judge(ctx context.Context) (verdict, error) {
 	s.users.Stop()
 	v := verdict{
 		Schema: 1, Lab: s.orders.Lab, Manager: s.orders.Manager, Seed: s.orders.Seed, Seconds: seconds, Faults: s.faults, Kinds: len(s.kinds),
-		Violations: s.wrong,
+		Violations: s.wrong, predictions: s.predictions,
 	}
 	if len(s.gaps) > 0 {
 		slices.Sort(s.gaps)
