@@ -24,7 +24,9 @@ const ProtectionAdvice = "`keepone vm list --unprotected` shows what to do. If a
 func NeedsSetup(s *core.State, service core.ServiceName) bool {
 	spec := s.Spec.Service(service)
 	_, restarts := Restarts(s, service)
-	return spec != nil && !spec.Guests.ByHook && !restarts && slices.ContainsFunc(spec.Probes, IsLogin)
+	// The State of a status has no passwords.
+	hasUser := func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" }
+	return spec != nil && !spec.Guests.ByHook && !restarts && slices.ContainsFunc(spec.Probes, hasUser)
 }
 
 func checkProtection(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {

@@ -73,7 +73,7 @@ func (r *Restarter) ForecastAll(ctx context.Context, state *core.State, view cor
 	for _, vm := range s.VMs {
 		needs := s.Details[vm.ID].Needs
 		forecast.VMs = append(forecast.VMs, protection.VM{
-			VM: vm, Details: s.Details[vm.ID], Priority: needs.Priority, NoRestart: needs.NoRestart, IfPoweredOff: ifPoweredOff[vm.ID], IfCutOff: ifCutOff[vm.ID],
+			VM: vm, Details: new(s.Details[vm.ID]), Priority: needs.Priority, NoRestart: needs.NoRestart, IfPoweredOff: ifPoweredOff[vm.ID], IfCutOff: ifCutOff[vm.ID],
 		})
 	}
 	return forecast, nil

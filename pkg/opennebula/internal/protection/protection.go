@@ -41,7 +41,7 @@ type Host struct {
 // VM is a VM with its outcome for each kind of fence.
 type VM struct {
 	oned.VM
-	Details                oned.Details
+	Details                *oned.Details
 	Priority               int
 	NoRestart              bool
 	IfPoweredOff, IfCutOff Outcome

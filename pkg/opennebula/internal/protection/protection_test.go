@@ -40,7 +40,7 @@ func healthyInput() *Input {
 func (in *Input) addVM(name string) *VM {
 	id := len(in.Forecast.VMs)
 	listed := oned.VM{ID: id, Name: name, State: oned.StateActive, LCM: oned.LCMRunning, Host: "a"}
-	in.Forecast.VMs = append(in.Forecast.VMs, VM{VM: listed, IfPoweredOff: Outcome{Target: "b"}, IfCutOff: Outcome{Target: "b"}})
+	in.Forecast.VMs = append(in.Forecast.VMs, VM{VM: listed, Details: &oned.Details{}, IfPoweredOff: Outcome{Target: "b"}, IfCutOff: Outcome{Target: "b"}})
 	return &in.Forecast.VMs[id]
 }
 
