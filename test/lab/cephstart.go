@@ -228,9 +228,16 @@ func (c *ceph) nodeBooted(ctx context.Context, n *Node) error {
 	}
 	c.mu.Lock()
 	_, known := c.daemons["osd."+strconv.Itoa(i)]
+	second := strconv.Itoa(c.secondOSD(n))
+	_, hasSecond := c.daemons["osd."+second]
 	c.mu.Unlock()
 	if !known {
 		return nil
+	}
+	if hasSecond {
+		if err := c.startDaemon("osd", second, n); err != nil {
+			return err
+		}
 	}
 	if err := c.startDaemon("mon", monName(i), n); err != nil {
 		return err

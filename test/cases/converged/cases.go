@@ -13,6 +13,7 @@ import (
 // Cases returns the cases of this package.
 func Cases() []lab.Case {
 	return []lab.Case{
+		backfillCase(),
 		harness.Setup{Spread: true, Timing: lab.CephDefaults}.Case("converged/nodes-lost", nodesLost),
 		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.LimitsByDefault}.Case("converged/no-right", noRight),
 		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.LimitsByDefault}.Case("converged/settings-return", settingsReturn),

@@ -31,6 +31,9 @@ func Cases() []lab.Case {
 		cloud.Setup{}.Case("guests/placement", placementOfGuests),
 		cloud.Setup{}.Case("guests/states", guestsInEachState),
 		cloud.Setup{}.Case("guests/protection", protectionOfGuests),
+		cloud.Setup{}.Case("guests/disaster-quorum", quorumLostPermanently),
+		cloud.Setup{}.Case("guests/disaster-all-nodes", allNodesLost),
+		cloud.Setup{}.Case("guests/disaster-restore", restoreIntoNewCluster),
 
 		unplugged.Case("guests/unplugged", checkingWrites(plugIsPulled)),
 		unplugged.Case("guests/bmc-dead", checkingWrites(isolatedHostKeepsWriting)),
