@@ -106,13 +106,13 @@ func (s *storm) compare(ctx context.Context, f *forecast, struck time.Time) {
 			continue
 		}
 		runs := harness.Await(ctx, s.site.well+f.patience(), "a restart", func() error { return s.estate.AwaitGuests(ctx, []int{vm.ID}, f.lost) }) == nil
-		s.count("vm list on "+vm.Name, vm.UnpluggedTarget != "" || (!f.isUnplugged && vm.Target != ""), runs)
+		s.count(fmt.Sprintf("vm list on VM %d (%s %v)", vm.ID, vm.Protection, vm.Reasons), vm.UnpluggedTarget != "" || (!f.isUnplugged && vm.Target != ""), runs)
 		survives = survives && runs
 	}
 	if f.isUnplugged && f.tolerance.NeedsBMC {
 		return
 	}
-	s.count("the status", f.tolerance.Answer == report.ToleranceYes, survives)
+	s.count(fmt.Sprintf("the status (%s %s %v)", f.tolerance.Answer, f.tolerance.Unknown, f.tolerance.Gaps), f.tolerance.Answer == report.ToleranceYes, survives)
 	if f.doctorPasses { // it also fails for causes that are no prediction
 		s.count("doctor", true, survives)
 	}

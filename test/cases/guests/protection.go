@@ -109,3 +109,14 @@ func startedAsPredicted(s *cloud.Estate, predicted opennebula.VMList, lost *lab.
 	}
 	return nil
 }
+
+// unknownParts reads domains from the real libvirt. The lab gives them a kernel and other files that their templates lack.
+func unknownParts(ctx context.Context, s *cloud.Estate) error {
+	if _, err := s.Create(ctx, s.Node(1), "NAME = vouched", "NAME = odd\nKEEPONE_PORTABLE = \"initrd, disk, interface, serial\""); err != nil {
+		return err
+	}
+	if _, err := awaitProtection(ctx, s, map[string]string{"vouched": "protected", "odd": "unknown unknown-part"}); err != nil {
+		return err
+	}
+	return s.AwaitPrinted(ctx, "vm list", "kernel (/srv/shared/guest/vmlinuz)", `"kernel" to KEEPONE_PORTABLE`)
+}

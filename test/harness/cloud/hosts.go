@@ -146,8 +146,10 @@ const portableGuest = "KEEPONE_PORTABLE = \"kernel, initrd, disk, interface, ser
 // Create starts virtual machines on a node, one for each template, and returns their IDs.
 func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (ids []int, err error) {
 	for _, template := range templates {
+		if s.real && !strings.Contains(template, "KEEPONE_PORTABLE") {
+			template = portableGuest + template
+		}
 		if s.real {
-			template = strings.TrimSpace(portableGuest + template)
 			if err := s.AddGuestDisk(ctx, len(s.All)); err != nil {
 				return nil, err
 			}

@@ -141,7 +141,9 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 		unplugged = vm.IfPoweredOff
 	}
 	obstacles, doubts := in.Inspected.VMs[vm.ID].reasons(vm)
-	doubts = append(doubts, in.doubtsAboutTargets(vm)...)
+	if !hasKind(doubts, opennebula.ReasonNotInspected) {
+		doubts = append(doubts, in.doubtsAboutTargets(vm)...)
+	}
 	always := slices.Concat(in.reasonsOf(vm.IfPoweredOff), obstacles, host.always)
 	ifUnplugged := in.reasonsOf(unplugged)
 	if len(ifUnplugged) == 0 { // otherwise a repair of the host would not help

@@ -25,11 +25,12 @@ func TestCheckAndFenceAgreeAboutAForeignClient(t *testing.T) {
 		isPromised       bool
 		covered          []int
 	}{
-		"it only watches":                        {mirrored, mirrored, true, []int{1, 2}},
-		"the VM has no lock, and its watch ends": {mirrored, ceph.ImageClients{Watchers: []string{strangeClient}}, true, []int{1, 2}},
-		"it has come since the check":            {alone, mirrored, true, []int{2}},
-		"it has taken the lock since":            {mirrored, locked, true, []int{2}},
-		"it has the lock":                        {locked, locked, false, nil},
+		"it only watches":                         {mirrored, mirrored, true, []int{1, 2}},
+		"the VM has no lock, and its watch ends":  {mirrored, ceph.ImageClients{Watchers: []string{strangeClient}}, true, []int{1, 2}},
+		"it has come since the check":             {alone, mirrored, true, []int{2}},
+		"it has taken the lock since":             {mirrored, locked, true, []int{2}},
+		"it has the lock, and is the only client": {mirrored, ceph.ImageClients{Owners: []string{strangeClient}}, true, []int{2}},
+		"it has the lock":                         {locked, locked, false, nil},
 	} {
 		inWorld(t, name, func(w *world) {
 			const second = "198.51.100.1:0/2"
