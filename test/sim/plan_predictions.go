@@ -34,6 +34,7 @@ func drawPrediction(rng *rand.Rand, shape Shape) Episode {
 		if a.Command == "member-change" { // neither the leader nor the holder can be removed, so it tries a second node
 			a.At, a.Much = 2*time.Second, a.Much%100+1
 			e.Acts = append(e.Acts, a)
+			lost.Where = "leader" // of two members, only the leader votes
 		}
 		lost.At = noticeTime
 	}
