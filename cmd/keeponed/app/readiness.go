@@ -72,7 +72,7 @@ func newChecks(a *App) *checks {
 	}
 	c.checker = readiness.Checker{
 		Self: a.file.Name, State: state, Ceph: surveyWith(c.ceph.SurveyForDoctor, a),
-		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) }, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
+		Facts: a.factsForChecks, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
 		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
 		CephConf: a.file.Ceph.Conf, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device, Features: features.Views,
 	}
@@ -206,4 +206,13 @@ func (a *App) volumeFull(ctx context.Context, name core.ServiceName) bool {
 	}
 	facts, err := release.ReadFacts(a.file.RunDir, record)
 	return err == nil && facts.Mounted && blockfs.Full(ctx, record.Storage.Mount)
+}
+
+// factsForChecks waits until a new leader has the reports of the nodes, because it can't give a verdict before.
+func (a *App) factsForChecks(ctx context.Context) op.Facts {
+	facts := a.status.Best(ctx)
+	if facts.Quorum && !facts.View.Settled {
+		return a.requests.SettledFacts(ctx)
+	}
+	return facts
 }
