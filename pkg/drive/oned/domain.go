@@ -130,6 +130,9 @@ func (r *domainReader) readDevice(e domainElement) {
 		isOfTemplate := slices.ContainsFunc(r.needs.NICs, func(nic NIC) bool { return strings.EqualFold(nic.MAC, mac) })
 		r.require(e.Type == "user" || (isOfTemplate && e.hasType("bridge", "ethernet", "vhostuser")), name, e.Type+" "+mac)
 	case "serial", "parallel", "console", "channel", "redirdev":
+		if name == "console" && e.child("target").Type == "serial" {
+			return // libvirt repeats the first serial port as a console
+		}
 		path := source.attribute("path")
 		isCreatedByQemu := (e.Type == "unix" && source.Mode == "bind") || (e.Type == "file" && (r.isOwn(path) || strings.HasPrefix(path, "/var/log/libvirt/")))
 		r.require(isCreatedByQemu || e.hasType("pty", "null", "vc", "spicevmc", "spiceport", "qemu-vdagent"), name, cmp.Or(path, e.Type))
