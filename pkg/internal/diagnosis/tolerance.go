@@ -97,7 +97,22 @@ func (b builder) addServiceGaps(s Status, t *Tolerance) {
 		loss.Unplugged = true
 		t.NeedsBMC = t.NeedsBMC || whatif.Survival(b.state, b.facts.View, b.facts.Now, loss).Kind != ""
 	}
+	for i, gap := range t.Gaps {
+		if gap.Kind == string(whatif.NoQuorum) && b.lacksOnlyVotes() {
+			t.Gaps[i].Advice = "wait until the leader has given a vote to another node. If that takes more than a minute, see `journalctl -u keeponed` there"
+		}
+	}
 	t.servicesSurvive = len(t.Gaps) == 0
+}
+
+// lacksOnlyVotes reports whether there are enough members and all of them work, as right after a join or a removal.
+func (b builder) lacksOnlyVotes() bool {
+	const enough = 3
+	isAway := func(name core.NodeName) bool {
+		seen := b.facts.View.Nodes[name]
+		return seen.Live != core.LiveOnline || !seen.Daemon
+	}
+	return len(b.state.Nodes) >= enough && !slices.ContainsFunc(b.state.NodeNames(), isAway)
 }
 
 // cephOutlook returns the newest outlook that any node reports, or why there is no current one.
