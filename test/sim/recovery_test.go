@@ -142,3 +142,14 @@ func TestNodeIsNotRemovedWhileVMsDependOnIt(t *testing.T) {
 	}
 	p.wantEachGuestOnce()
 }
+
+func TestVMsRestartAfterTheDocumentHasExcludedTheHolder(t *testing.T) {
+	w := guestWorld(t, "guests-after 15", 10*time.Second)
+	w.configure(w.nodes[0], func(spec *core.Spec) { spec.Services[0].Nodes = []core.NodeName{"n1", "n3"} })
+	w.Run(w.now + 10*time.Second)
+	w.strike(Act{Command: "pull-plug", Where: "n3"})
+	w.Run(w.now + time.Minute)
+	if g := w.cloud.vms[4]; !w.cloud.runsWell(g) || w.where("holder").name != "n2" {
+		t.Errorf("%s, and the front-end is on %s", w.cloud.standing(g), w.where("holder").name)
+	}
+}
