@@ -268,7 +268,7 @@ func (c *cloud) restartExcuse(g *guest) excuse {
 	case !c.isInCluster(c.w.raft.newest(), g) || c.mayRunOnRemovedNode(g):
 		return excuseRemovedNode
 	}
-	if slices.ContainsFunc(c.hosts, c.hasLongWait) {
+	if slices.ContainsFunc(c.hosts, c.hasLongWait) || c.sourceHasLongWait(g) {
 		return excuseLongWait
 	}
 	for _, h := range c.hosts {

@@ -133,9 +133,22 @@ func (c *checks) doesNoHarm(format string, args ...any) {
 // hasLongWait reports whether the status announces that a silent machine gets more than guests_after. The scenarios check the
 // length of each such wait.
 func (c *cloud) hasLongWait(h *cloudHost) bool {
+	needsIntervention := c.isLifeless(h.n) || (!h.n.power && c.w.shape.Devices != onlyBMC)
+	return needsIntervention && c.isSpared(h)
+}
+
+// sourceHasLongWait is hasLongWait for the hanging source of a live migration, which may still have the VM (I3).
+func (c *cloud) sourceHasLongWait(g *guest) bool {
+	if g.d.LCM != lcmMigrate || len(g.d.Placements) < 2 {
+		return false
+	}
+	source := c.hosts[g.d.Placements[len(g.d.Placements)-2].HostID]
+	return source.n.power && !source.n.alive() && c.isSpared(source)
+}
+
+func (c *cloud) isSpared(h *cloudHost) bool {
 	w, leader := c.w, c.w.raft.leader
-	needsIntervention := c.isLifeless(h.n) || (!h.n.power && w.shape.Devices != onlyBMC)
-	if !needsIntervention || h.isFenced || !w.hasLeader() {
+	if h.isFenced || !w.hasLeader() {
 		return false
 	}
 	state := leader.daemon.state()
