@@ -110,7 +110,7 @@ func (b builder) lacksOnlyVotes() bool {
 	const enough = 3
 	isAway := func(name core.NodeName) bool {
 		seen := b.facts.View.Nodes[name]
-		return seen.Live != core.LiveOnline || !seen.Daemon
+		return seen.Live != core.LiveOnline || !seen.Daemon || seen.Report == nil
 	}
 	return len(b.state.Nodes) >= enough && !slices.ContainsFunc(b.state.NodeNames(), isAway)
 }
