@@ -15,6 +15,8 @@ const lookEvery = 100 * time.Millisecond
 
 // checks compare the truth, which only the simulator knows, with the guarantees.
 type checks struct {
+	ignoresSentences bool // because a build for Behaviour may have none
+
 	w             *World
 	broken        []string
 	stalled       string        // what did not happen within its time limit

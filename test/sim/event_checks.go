@@ -11,6 +11,9 @@ import (
 // eventFacts checks that each new event means the same with and without its facts. It finds a writer that gives no facts or
 // wrong ones, and one whose sentence a cluster of a lower level would misread.
 func (c *checks) eventFacts(was, is core.State) {
+	if c.ignoresSentences {
+		return
+	}
 	for _, e := range slices.Backward(is.History) {
 		if e.ID <= was.NextID {
 			return

@@ -27,8 +27,11 @@ var speakToPrograms = []string{
 }
 
 var (
-	verb     = regexp.MustCompile(`%[-+# 0-9.\[\]*]*[a-zA-Z%]`)
-	twoWords = regexp.MustCompile(`[a-z]{2}[:,.;]? +[a-zA-Z%]|[a-zA-Z][:,.;]? +[a-z]{2}|^ [a-z]{2}|[a-z]{2}:? $`)
+	verb = regexp.MustCompile(`%[-+# 0-9.\[\]*]*[a-zA-Z%]`)
+	// A command may continue in the next string, which then begins with the closing quote.
+	commandOrVerb = regexp.MustCompile("`keepone [^`]*(`|$)|" + verb.String())
+	openCommand   = regexp.MustCompile("`keepone [^`]*$")
+	twoWords      = regexp.MustCompile(`[a-z]{2}[:,.;]? +[a-zA-Z%]|[a-zA-Z][:,.;]? +[a-z]{2}|^ [a-z]{2}|[a-z]{2}:? $`)
 )
 
 // replacer gives each sentence in the source a placeholder of its own. Code that searches one for a word then finds nothing.
@@ -47,11 +50,19 @@ func (r *replacer) isStored(text string) bool {
 	return true
 }
 
-// placeholder keeps the verbs of a format, so that names and errors are still passed on.
+// placeholder keeps the verbs of a format, so that names and errors are still passed on. It also keeps the commands of
+// keepone, because the simulated operator runs only those that the status prints.
 func (r *replacer) placeholder(text string) string {
 	r.count++
-	words := append([]string{"", fmt.Sprintf("§%d", r.count)}, verb.FindAllString(text, -1)...)
-	return strings.Join(words, " ") + " "
+	begin, end := " ", " "
+	if strings.HasPrefix(text, "`") {
+		begin = "` "
+	}
+	if openCommand.MatchString(text) {
+		end = ""
+	}
+	words := append([]string{fmt.Sprintf("§%d", r.count)}, commandOrVerb.FindAllString(text, -1)...)
+	return begin + strings.Join(words, " ") + end
 }
 
 // rewrite returns the source of a file with placeholders.
