@@ -53,6 +53,9 @@ type forecast struct {
 	tolerance    report.Tolerance
 	doctorPasses bool
 	vms          opennebula.VMList
+
+	// waited is the users' real wait in seconds, before the repair. The return of an OSD can cause another one.
+	waited float64
 }
 
 func (s *storm) forecastLoss(ctx context.Context, f fault, lost *lab.Node) (*forecast, error) {
@@ -96,6 +99,7 @@ func (s *storm) compare(ctx context.Context, f *forecast, struck time.Time) {
 		return nil
 	}) == nil
 	waited := s.users.LongestGap(struck).Length().Seconds()
+	f.waited = waited
 	s.tell.Say("        what-if has predicted a wait of %.1f s, and users waited for %.1f s", predicted, waited)
 	s.count("what-if on the front-end", service.Missing == "", survives)
 	if service.Missing == "" {

@@ -124,7 +124,7 @@ func (s *storm) endure(ctx context.Context, f fault) error {
 	if err := s.remember(ctx); err != nil {
 		return err
 	}
-	s.after(began, repaired, known, f.isPredicted)
+	s.after(began, repaired, known, said)
 	return nil
 }
 
@@ -375,7 +375,7 @@ func (s *storm) past() []harness.Event {
 }
 
 // after logs the effect of a fault: the events in the history, and what users noticed.
-func (s *storm) after(struck, repaired time.Time, known int, isSingleLoss bool) {
+func (s *storm) after(struck, repaired time.Time, known int, said *forecast) {
 	past := s.past()
 	gap := s.users.LongestGap(struck).Length()
 	failovers := 0
@@ -386,8 +386,8 @@ func (s *storm) after(struck, repaired time.Time, known int, isSingleLoss bool) 
 			if told := e.Phases["total"]; told > gap.Seconds()+s.site.phasesSlack.Seconds() {
 				s.unexplained = append(s.unexplained, fmt.Sprintf("the history says that the failover to epoch %d took %.1f s, its users waited for %.1f s", e.Epoch, told, gap.Seconds()))
 			}
-			if told := e.Phases["total"]; isSingleLoss && math.Abs(told-gap.Seconds()) > s.site.accuracy.Seconds() {
-				s.unexplained = append(s.unexplained, fmt.Sprintf("the downtime before epoch %d is recorded as %.1f s, but was %.1f s", e.Epoch, told, gap.Seconds()))
+			if told := e.Phases["total"]; said != nil && math.Abs(told-said.waited) > s.site.accuracy.Seconds() {
+				s.unexplained = append(s.unexplained, fmt.Sprintf("the downtime before epoch %d is recorded as %.1f s, but was %.1f s", e.Epoch, told, said.waited))
 			}
 			s.tell.Say("        failover %s → %s by the proof of %s, epoch %d, %.1f s", e.From, e.To, e.Proof, e.Epoch, e.Phases["total"])
 		case "switchover":
