@@ -62,11 +62,14 @@ func usedLinks(vms []VM, links map[int]libvirt.Links) map[string]bool {
 	for _, vm := range vms {
 		own := links[vm.HostID]
 		for _, nic := range vm.Details.Needs.NICs {
-			exists := slices.Contains(own.All, nic.Device) || slices.Contains(own.Connected, nic.Link())
-			used[nic.Link()] = used[nic.Link()] || exists
+			used[nic.Link()] = used[nic.Link()] || hasLinkOf(own, nic)
 		}
 	}
 	return used
+}
+
+func hasLinkOf(links libvirt.Links, nic oned.NIC) bool {
+	return slices.Contains(links.All, nic.Device) || slices.Contains(links.Connected, nic.Link())
 }
 
 // Store returns the command that stores the missing links, or nil if they are unchanged.

@@ -144,7 +144,8 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	if !hasKind(doubts, opennebula.ReasonNotInspected) {
 		doubts = append(doubts, in.doubtsAboutTargets(vm)...)
 	}
-	always := slices.Concat(in.reasonsOf(vm.IfPoweredOff), obstacles, host.always)
+	doubts = append(doubts, in.doubtsAboutFrontEnd()...)
+	always := slices.Concat(in.reasonsOf(vm.IfPoweredOff), obstacles, in.linksThatTargetsLack(vm), host.always)
 	ifUnplugged := in.reasonsOf(unplugged)
 	if len(ifUnplugged) == 0 { // otherwise a repair of the host would not help
 		ifUnplugged = host.ifUnplugged
@@ -195,6 +196,38 @@ func (in *Input) doubtsAboutTargets(vm VM) []opennebula.Reason {
 		}
 	}
 	return nil
+}
+
+// linksThatTargetsLack checks the chosen targets against the newest inspection. The placement knows only the stored
+// MissingLinks, which are limited in number and missing during an upgrade.
+func (in *Input) linksThatTargetsLack(vm VM) []opennebula.Reason {
+	if len(vm.Details.Needs.NICs) == 0 || vm.Details.Needs.Vouches("network") {
+		return nil
+	}
+	own := in.Inspected.Links[vm.HostID]
+	for i := range in.Forecast.Hosts {
+		h := &in.Forecast.Hosts[i]
+		if h.Name != vm.IfPoweredOff.Target && h.Name != vm.IfCutOff.Target {
+			continue
+		}
+		target, isRead := in.Inspected.Links[h.ID]
+		for _, nic := range vm.Details.Needs.NICs {
+			if isRead && hasLinkOf(own, nic) && !slices.Contains(target.All, nic.Link()) {
+				return because(opennebula.ReasonNetwork, fmt.Sprintf("it would start on %s, which lacks the interface %s", h.Name, nic.Link()), "configure that interface there")
+			}
+		}
+	}
+	return nil
+}
+
+// doubtsAboutFrontEnd returns a reason while the fences of silent hosts would be refused.
+func (in *Input) doubtsAboutFrontEnd() []opennebula.Reason {
+	lost := core.MaybeCutOff(in.Snapshot.State, in.Snapshot.Facts.View, in.Snapshot.Facts.Now, in.Service)
+	if lost == "" {
+		return nil
+	}
+	return because(opennebula.ReasonFrontEnd, "keepone fences no host while the front-end may have lost its network: "+core.Truncate(lost, maxDetail),
+		"if that lasts, `keepone doctor` checks the network of each node")
 }
 
 // reasonsOf returns the reason of an outcome with its advice, or nothing if the VM would start.

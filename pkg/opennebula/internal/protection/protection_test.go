@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
@@ -109,6 +110,20 @@ func cutOff(in *Input) {
 	in.setRow(opennebula.StorageFences.Name, "a", opennebula.StorageFence{Step: opennebula.FenceCleaning})
 }
 
+func withUplink(uplink core.Uplink) func(*Input) {
+	return func(in *Input) {
+		in.Snapshot.State.Spec.Services[0].Network.Bridge = "br0"
+		in.Snapshot.Facts.View.Nodes["a"].Report.Uplinks = map[core.ServiceName]core.Uplink{"front": uplink}
+	}
+}
+
+func targetHasLink(name string) func(*Input) {
+	return func(in *Input) {
+		in.Forecast.VMs[0].Details.Needs.NICs = []oned.NIC{{Bridge: "onebr1", Device: "bond1"}}
+		in.Inspected.Links = map[int]libvirt.Links{0: {All: []string{"bond1"}}, 1: {All: []string{name}}}
+	}
+}
+
 func waitsFor(kind opennebula.ReasonKind) func(*Input) {
 	return func(in *Input) { in.Forecast.VMs[0].IfPoweredOff = Outcome{Kind: kind} }
 }
@@ -151,6 +166,10 @@ func TestProtectionOfAVM(t *testing.T) {
 		"front-end needs the BMC":      {frontEndNeedsBMC, "bmc-only b/ front-end"},
 		"front-end needs the BMC, PDU": {both(frontEndNeedsBMC, withPDU), "protected b/b"},
 		"front-end has no candidate":   {func(in *Input) { in.Snapshot.Facts.View.Nodes["b"].Report.Ready = nil }, "unprotected / front-end"},
+		"front-end has its network":    {withUplink(core.Uplink{For: time.Minute}), "protected b/b"},
+		"front-end has no network":     {withUplink(core.Uplink{For: time.Minute, Problem: "no carrier"}), "unknown / front-end"},
+		"target has the network":       {targetHasLink("bond1"), "protected b/b"},
+		"target lacks the network":     {targetHasLink("bond0"), "unprotected / " + string(opennebula.ReasonNetwork)},
 		"witness is down":              {func(in *Input) { delete(in.Snapshot.Facts.View.Nodes, "w") }, "unprotected / quorum"},
 		"maintenance mode":             {func(in *Input) { in.Snapshot.State.Maintenance.On = true }, "unprotected / maintenance"},
 		"no setup":                     {func(in *Input) { in.Snapshot.State.Tables = nil }, "unprotected / restart-disabled"},
