@@ -319,3 +319,10 @@ func Candidates(s State, v View, now Time, service ServiceName, without NodeName
 	}
 	return found, vetoes
 }
+
+// HoldsOrMayHold reports whether a node may run a service, or still runs it after the document has excluded the node. Such
+// a node has to monitor what the service depends on.
+func (s *State) HoldsOrMayHold(node NodeName, service ServiceName) bool {
+	g := s.Services[service].Grant
+	return s.Spec.MayHold(node, service) || (g != nil && g.Node == node)
+}

@@ -68,10 +68,10 @@ func watchShares(d *feature.Daemon, state func() core.State) {
 
 func (w *shareWatcher) watch(ctx context.Context) {
 	for ctx.Err() == nil {
-		spec := w.state().Spec
+		state := w.state()
 		states := map[core.ServiceName][]ShareState{}
-		for _, svc := range spec.Services {
-			if len(svc.Shares) > 0 && spec.MayHold(w.self, svc.Name) {
+		for _, svc := range state.Spec.Services {
+			if len(svc.Shares) > 0 && state.HoldsOrMayHold(w.self, svc.Name) {
 				states[svc.Name] = shareStates(svc.Shares, w.monitor.Check(ctx, svc.Shares), w.containerMounts(svc.Name))
 			}
 		}

@@ -85,7 +85,7 @@ func (u *Uplinks) Watch(ctx context.Context, state func() core.State, changed fu
 	for ctx.Err() == nil {
 		st := state()
 		for _, svc := range st.Spec.Services {
-			if u.isConcerned(&st, svc.Name) && svc.Network.Bridge != "" && u.check(ctx, st, svc) {
+			if st.HoldsOrMayHold(u.self, svc.Name) && svc.Network.Bridge != "" && u.check(ctx, st, svc) {
 				changed()
 			}
 		}
@@ -105,18 +105,11 @@ func (u *Uplinks) Report(now time.Time) map[core.ServiceName]core.Uplink {
 	return all
 }
 
-// isConcerned reports whether this node may run a service, or still runs it after the document has excluded the node. No
-// silent host is fenced while the holder's connection is unknown.
-func (u *Uplinks) isConcerned(st *core.State, service core.ServiceName) bool {
-	g := st.Services[service].Grant
-	return st.Spec.MayHold(u.self, service) || (g != nil && g.Node == u.self)
-}
-
 // forget drops the services that do not concern this node any more.
 func (u *Uplinks) forget(st core.State) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	maps.DeleteFunc(u.known, func(name core.ServiceName, _ *uplink) bool { return !u.isConcerned(&st, name) })
+	maps.DeleteFunc(u.known, func(name core.ServiceName, _ *uplink) bool { return !st.HoldsOrMayHold(u.self, name) })
 }
 
 // check checks the connection once. It reports whether it was lost or is back.
