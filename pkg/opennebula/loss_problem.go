@@ -33,6 +33,15 @@ func (h LostHost) addProblems(now core.Time, list *report.Problems) {
 	}
 }
 
+// explainsAbsence reports whether keepone is still restarting the host's VMs, or their problem says what to do about the host.
+func (h LostHost) explainsAbsence() bool {
+	if h.Down == 0 || h.awaitsComparison {
+		return false
+	}
+	advisesPowerOn := h.waitsFor(ForProof) || h.waitsFor(ForHost) || h.waitsFor(ForCapacity)
+	return len(h.Waits) == 0 || advisesPowerOn
+}
+
 func (h LostHost) newFinding() report.Finding {
 	return report.Finding{Kind: report.KindGuests, Subject: report.AboutHost(h.Name), Mutable: true}
 }

@@ -96,7 +96,7 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 	named := map[string]bool{}
 	for _, h := range LostHosts.Of(s.Extra) {
 		if h.loss.IsUnfinished() {
-			named[h.Name] = h.Open
+			named[h.Name] = h.Open && h.explainsAbsence()
 			h.addProblems(snapshot.Facts.Now, list)
 		}
 	}
@@ -105,16 +105,29 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 	unconfirmedProblems(snapshot, list)
 	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
-		spared := s.Hosts[slices.IndexFunc(s.Hosts, func(host report.Host) bool { return host.Name == h.Name })].Spared
-		isExplained := named[h.Name] && spared == nil
+		host := s.Hosts[slices.IndexFunc(s.Hosts, func(host report.Host) bool { return host.Name == h.Name })]
+		_, awaitsPowerOn := snapshot.State.PendingPowerOn(core.NodeName(h.Name)) // that has a finding of its own
+		isExplained := (named[h.Name] && host.Spared == nil) || awaitsPowerOn
 		if !isExplained && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
-			list.Report(report.RankAtRisk, report.Finding{
-				Kind: report.KindLost, Subject: report.AboutHost(h.Name),
-				Title: report.Its("guard has sent no heartbeat to the leader").For(h.Silent),
-				Steps: []string{fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name)},
-			}.WithVerdict(snapshot, spared))
+			list.Report(report.RankAtRisk, h.lostProblem(host).WithVerdict(snapshot, host.Spared))
 		}
 	}
+}
+
+// lostProblem returns the finding for a host that sends no heartbeats. It stays after all its VMs have moved.
+func (h GuardedHost) lostProblem(host report.Host) report.Finding {
+	f := report.Finding{Kind: report.KindLost, Subject: report.AboutHost(h.Name), Mutable: true}
+	if host.State == report.HostFenced || host.State == report.HostOff {
+		f.Title = report.It("is powered off, and takes no VMs")
+		f.Steps = []string{report.WithPowerOn("when it is ready for use, power it on", h.Name, host.CanPowerOn)}
+		return f
+	}
+	f.Title = report.Its("guard has sent no heartbeat to the leader").For(h.Silent)
+	f.Steps = []string{
+		fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name),
+		report.WithPowerOn("If it is off, power it on", h.Name, host.CanPowerOn),
+	}
+	return f
 }
 
 func printLosses(p *terminal.Printer, s report.Status) {

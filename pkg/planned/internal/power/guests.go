@@ -161,7 +161,12 @@ func (s *Controller) startGuests(ctx context.Context, p poll) step.Result {
 		case p.state.Maintenance.On:
 			notes = append(notes, "The VMs start when maintenance mode ends")
 		case len(starting) > 0 && p.state.Services[service].TurnedBack.Pending():
-			return step.Wait("no VM is started until OpenNebula's database agrees with the hosts. `keepone opennebula reconcile %s` shows the differences", service)
+			text := fmt.Sprintf("no VM is started until OpenNebula's database agrees with the hosts. `keepone opennebula reconcile %s` shows the differences", service)
+			if p.elapsed < waitingGuestsTime {
+				return step.Wait("%s", text)
+			}
+			// The comparison may need an operator, whom the status tells to wait for as long as this step lasts.
+			notes = append(notes, terminal.Capitalize(text))
 		case len(starting) > 0:
 			return step.Wait("%s", leftVMsText(starting))
 		case p.elapsed < waitingGuestsTime:
