@@ -90,7 +90,7 @@ func (l line) Off(context.Context) error {
 	l.p.w.note(eventPowerOff, "%s by=%s", b.n.name, l.p.n.name)
 	l.p.w.checks.spares(b.n)
 	if !l.b.lies && !l.b.ignores {
-		l.p.w.at(b.lag, b.n.cut)
+		l.p.w.at(b.lag, b.n.powerOffByDevice)
 	}
 	if l.b.silent {
 		return ipmi.ErrUnreachable

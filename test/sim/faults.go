@@ -31,6 +31,7 @@ type faultSet struct {
 	keyless      map[*node]bool // its key may not blocklist
 	repairs      []*func()
 	harmful      int             // how many of them are not repaired yet, and are not in harmless
+	lasting      int             // how many of those suspend the deadline of VMs
 	seen         map[string]bool // commands that had an effect
 	upgradesFail bool            // the command of each upgrade exits with 1
 	missed       bool            // the newest one had no effect, or none yet
@@ -45,6 +46,12 @@ func newFaultSet() *faultSet {
 var harmless = []string{"bmc-slow", "outlets-slow", "bmc-dead", "pull-plug", "unreachable", "ups-silent", "ups-stuck", "ups-shutdown-flag", "pause", "drivers-mute", "upgrade-fails", "on-battery", "battery-low"}
 
 func (f *faultSet) onlyHarmless() bool { return f.harmful == 0 }
+
+// harmlessToVMs are further faults during which a VM keeps its deadline, however long they last.
+var harmlessToVMs = []string{"outlet-dead", "bmc-password", "link-down"}
+
+// briefFault is the longest fault that the deadline of a VM includes.
+const briefFault = 45 * time.Second
 
 // losing are commands that usually cost a service its holder.
 var losing = []string{"power-cut", "power-cut", "power-cut", "reboot", "isolate", "cut-off", "pause", "pause", "suspend", "crash"}
@@ -202,11 +209,10 @@ func (w *World) strike(a Act) {
 		return
 	}
 	if !slices.Contains(harmless, a.Command) {
-		undo := repair
-		w.faults.harmful++
-		repair = func() {
-			w.faults.harmful--
-			undo()
+		repair = countUntil(repair, &w.faults.harmful)
+		isBrief := a.For > 0 && a.For <= briefFault
+		if !isBrief && !slices.Contains(harmlessToVMs, a.Command) {
+			repair = countUntil(repair, &w.faults.lasting)
 		}
 	}
 	once := &repair
@@ -219,6 +225,15 @@ func (w *World) strike(a Act) {
 				w.repair(once)
 			}
 		})
+	}
+}
+
+// countUntil counts a fault, and returns a repair that also takes it out of the count.
+func countUntil(repair func(), count *int) func() {
+	*count++
+	return func() {
+		*count--
+		repair()
 	}
 }
 
@@ -272,8 +287,7 @@ func (w *World) where(name string) *node {
 	return w.names[core.NodeName(name)]
 }
 
-// repairAll repairs everything. Then it does what an operator does: it boots nodes that are off,
-// unless keepone has shut them down, and takes requests back.
+// repairAll repairs everything, and boots the machines that a fault has left off.
 func (w *World) repairAll() {
 	w.say("everything is repaired")
 	if w.shape.Scripted {
@@ -306,7 +320,7 @@ func (w *World) repairAll() {
 	}
 	for _, h := range w.hosts {
 		h.resume()
-		h.boot()
+		w.bootUnlessFenced(h)
 	}
 	for _, img := range w.ceph.images {
 		img.free()
@@ -342,7 +356,7 @@ func (w *World) undoRequests() {
 			n.boot() // `keepone join` runs on that machine, even if it was shut down before its removal
 		}
 		if !n.power {
-			w.bootByHand(n) // an open fence has powered it off
+			w.bootByHand(n)
 		}
 	}
 	for name := range w.ceph.images {
@@ -364,9 +378,9 @@ func (w *World) undoRequests() {
 	w.recheckDevices()
 	if w.cloud != nil {
 		w.cloud.mend()
-		for _, h := range w.hosts {
-			h.boot() // an open fence has powered it off
-		}
+	}
+	for _, h := range w.hosts {
+		w.bootUnlessFenced(h)
 	}
 	if isOperatorsMaintenance(s) && planless {
 		w.ask(core.AddRequest{RequestKind: core.RequestMaintenanceOff})

@@ -263,7 +263,7 @@ func (c *cloud) restartExcuse(g *guest) excuse {
 	switch {
 	case g.byHand != noHandwork:
 		return g.byHand.excuse()
-	case !c.w.faults.onlyHarmless():
+	case c.w.faults.lasting > 0:
 		return excuseOtherFault
 	case !c.isInCluster(c.w.raft.newest(), g) || c.mayRunOnRemovedNode(g):
 		return excuseRemovedNode
@@ -289,7 +289,8 @@ func (c *cloud) restartExcuse(g *guest) excuse {
 		if isKillForgotten && c.w.now < max(own.bootedAt, c.hostOf(g).unblockedAt)+loginPatience {
 			return excuseLoginInFlight
 		}
-		return excuseUnless(c.reaches(own), excuseOwnHost)
+		isBooting := own.alive() && c.w.now < c.hostOf(g).logins // restartBound includes that
+		return excuseUnless(c.reaches(own) || isBooting, excuseOwnHost)
 	}
 	if own := c.hostOf(g); own.n.power && (!g.gainsFromStorageFence() || !c.couldCutOff(own)) {
 		return excuseHostNotProven

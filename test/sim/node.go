@@ -49,6 +49,7 @@ type node struct {
 	watchdogResets   int
 	leaving          bool // it shuts down
 	shutDown         bool // keepone has shut it down, and it has not booted since
+	isFencedOff      bool // it was on when keepone had its power cut
 	shutDownAt       time.Duration
 	shutdownTook     time.Duration
 	witnesses        map[*node]core.BootID // the boots that were running when keepone shut it down
@@ -180,12 +181,20 @@ func (n *node) cut() {
 	n.w.net.changed()
 }
 
+// powerOffByDevice is a cut that a fence device or the UPS carries out for keepone.
+func (n *node) powerOffByDevice() {
+	if n.power {
+		n.isFencedOff = true
+	}
+	n.cut()
+}
+
 // boot switches the node on.
 func (n *node) boot() {
 	if n.power {
 		return
 	}
-	n.power, n.shutDown = true, false
+	n.power, n.shutDown, n.isFencedOff = true, false, false
 	n.pdu.off = [2]bool{} // whoever boots it has switched its outlets on
 	if n.isPlugPulled {
 		n.isPlugPulled = false

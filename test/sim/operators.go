@@ -44,6 +44,7 @@ func (d *daemon) newRequests() *requests.Server {
 		return d.rehearse(daemon, volume.OwnSnapshots{Server: volumes}, o)
 	}
 	volumes.Handle()
+	d.devices.power.Handle(s)
 	return s
 }
 

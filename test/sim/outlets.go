@@ -92,7 +92,7 @@ func (o outlet) Switch(ctx context.Context, on bool) error {
 	case n.pdu.isCut() && !wasCut:
 		n.w.note(eventPowerOff, "%s by=%s outlets", n.name, by)
 		n.w.checks.spares(n)
-		n.w.at(0, n.cut) // not in this process, which may run on that machine
+		n.w.at(0, n.powerOffByDevice) // not in this process, which may run on that machine
 	case wasCut && on: // its firmware boots when it gets power
 		n.w.note(eventPowerOn, "%s by=%s outlets", n.name, by)
 		n.w.at(0, n.boot)

@@ -55,6 +55,7 @@ func Draw(seed uint64) Plan {
 	case 6:
 		shape.Devices = onlyOutlets
 	}
+	shape.HostsOnUPS = seed%24 == 10 && shape.Devices != onlyOutlets
 	if shape.LUN = seed%12 == 7; shape.LUN {
 		shape.Converged = false
 	}

@@ -283,8 +283,12 @@ func (w *World) keepsQuorumWithout(n *node) bool {
 
 // bootByHand is an operator who switches on a node that is off, unless that is keepone's task.
 func (w *World) bootByHand(n *node) {
-	if !n.shutDown || w.raft.forgot {
+	if w.raft.forgot {
 		n.boot()
+		return
+	}
+	if !n.shutDown {
+		w.bootUnlessFenced(n)
 		return
 	}
 	order := w.order()

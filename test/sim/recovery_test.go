@@ -84,13 +84,7 @@ func TestServiceWithALongStartLimitLeavesABadNode(t *testing.T) {
 
 // The standalone hosts are on the UPS too. As fencing.md asks, the firmware of one node boots.
 func TestStandaloneHostsArePoweredOnAfterAnOutage(t *testing.T) {
-	p := play(t, "plans\nguests 1\nhosts 8\nprefer one n2\nat 20s battery-low for 120s\nrun 15m", repeatedly(100*time.Millisecond, func(w *World) {
-		for _, h := range w.hosts {
-			if w.plant.ups.isCut {
-				h.cut()
-			}
-		}
-	}))
+	p := play(t, "plans\nguests 1\nhosts 8\nhosts-on-ups\nprefer one n2\nat 20s battery-low for 120s\nrun 15m")
 	p.wantServed()
 	p.wantEachGuestOnce()
 }
@@ -151,5 +145,13 @@ func TestVMsRestartAfterTheDocumentHasExcludedTheHolder(t *testing.T) {
 	w.Run(w.now + time.Minute)
 	if g := w.cloud.vms[4]; !w.cloud.runsWell(g) || w.where("holder").name != "n2" {
 		t.Errorf("%s, and the front-end is on %s", w.cloud.standing(g), w.where("holder").name)
+	}
+}
+
+func TestHostThatStaysOffIsAProblemAfterItsVMsHaveMoved(t *testing.T) {
+	p := play(t, "guests 1\nhosts 1\nat 60s power-cut h1\nrun 3m")
+	p.wantEachGuestOnce()
+	if !p.isAdvised("keepone power on h1") {
+		t.Errorf("the status does not advise the power-on: %+v", p.status().Problems)
 	}
 }

@@ -132,6 +132,7 @@ func (w *World) episode(e Episode) string {
 func (w *World) repaired() string {
 	w.repairAll()
 	if !w.settle(w.bound()) && !w.checks.failed() {
+		w.traceStatus()
 		return "everything is repaired, but " + w.unsettled()
 	}
 	w.plant.planWatch = planWatch{}

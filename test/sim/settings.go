@@ -38,6 +38,7 @@ type Shape struct {
 	Level          int // of the cluster; 0: the newest
 	NoStorageFence bool
 	Mirrored       bool // another site watches the disks of the VMs
+	HostsOnUPS     bool // the UPS feeds the standalone hosts too
 	GuestsAfter    int  // seconds; 0: the default
 	NoFailure      bool // no machine fails, so none may be harmed
 }
@@ -141,6 +142,7 @@ var settings = []setting{
 	},
 	toggle("no-failure", "", "No machine fails, so a power-off, a reset, a storage fence or a destroyed VM breaks I10", func(s *Shape) *bool { return &s.NoFailure }),
 	toggle("mirrored", "", "With `guests`: rbd-mirror of another site watches each disk", func(s *Shape) *bool { return &s.Mirrored }),
+	toggle("hosts-on-ups", "", "With `plans`: the UPS feeds the standalone hosts too, and their firmware does not boot", func(s *Shape) *bool { return &s.HostsOnUPS }),
 	toggle("no-storage-fence", "", "With `guests`: the cluster document has `storage_fence = false`", func(s *Shape) *bool { return &s.NoStorageFence }),
 	{
 		name: "level", args: "N", help: "The cluster has this level, as before `keepone upgrade finalize`. The storage fence needs 17",

@@ -66,12 +66,22 @@ func (w *World) surveyCeph() op.Ceph {
 
 // isAdvised reports whether a card of the status prints a command, and does not say to wait.
 func (w *World) isAdvised(format string, args ...any) bool {
+	return w.hasAdvice("", "`"+fmt.Sprintf(format, args...)+"`")
+}
+
+// hasAdvice reports whether a card that does not say to wait has some words in its steps, or in those of its problems. If a
+// machine is given, only its problems count.
+func (w *World) hasAdvice(machine core.NodeName, words string) bool {
 	if !w.hasLeader() {
 		return false
 	}
-	command := "`" + fmt.Sprintf(format, args...) + "`"
+	advises := func(p report.Problem) bool {
+		isAbout := machine == "" || p.Finding().Subject.Name == string(machine)
+		return isAbout && strings.Contains(p.Next, words)
+	}
 	return slices.ContainsFunc(w.status().Cards, func(c report.Card) bool {
-		return !c.Wait && strings.Contains(strings.Join(c.Steps, " "), command)
+		hasStep := machine == "" && strings.Contains(strings.Join(c.Steps, " "), words)
+		return !c.Wait && (hasStep || slices.ContainsFunc(c.Details, advises))
 	})
 }
 
@@ -90,4 +100,29 @@ func isStoppedByOperator(s *core.State, name core.ServiceName) bool {
 
 func isOperatorsMaintenance(s *core.State) bool {
 	return s.Maintenance.On && history.PlanOf(s.Maintenance.Reason) == history.NoPlan
+}
+
+// bootUnlessFenced repairs a machine that has lost its power. One that keepone has powered off needs the advice of the status.
+func (w *World) bootUnlessFenced(n *node) {
+	switch {
+	case !n.isFencedOff || n.isPlugPulled:
+		n.boot()
+	case !w.hasLeader():
+		w.excused.use(excuseNoQuorum)
+		n.boot()
+	case w.isAdvised("keepone power on %s", n.name):
+		w.use(op.MethodPowerOn, op.PowerOn{Machine: n.name}, nothing)
+	case w.hasAdvice(n.name, "check its power"), w.hasAdvice(n.name, "power it on"), w.hasAdvice(n.name, "power "+string(n.name)+" on"):
+		n.boot() // with its power button, because keepone can't use its device
+	}
+}
+
+// traceStatus adds what the operator was told to the trace.
+func (w *World) traceStatus() {
+	if !w.hasLeader() {
+		return
+	}
+	for _, c := range w.status().Cards {
+		w.say("the status says: %s; wait=%t %q", c.Title, c.Wait, c.Steps)
+	}
 }

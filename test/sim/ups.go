@@ -117,6 +117,11 @@ func (m machine) CutAndReturn(ctx context.Context, ups core.UPSSpec) error {
 		for _, n := range w.nodes {
 			n.cut()
 		}
+		for _, h := range w.hosts {
+			if w.shape.HostsOnUPS {
+				h.powerOffByDevice()
+			}
+		}
 		w.restoreOutlets()
 	})
 	return nil
