@@ -67,7 +67,9 @@ func next(s *core.State, view func() core.View, started, now time.Time) (core.Co
 	}
 	mark, _ := markTable.Get(s, markKey)
 	isFirst := mark.Wall.Before(started) && !now.Before(started)
-	if age := now.Sub(mark.Wall); isFirst || age >= markInterval || age < 0 || !maps.Equal(boots, mark.Value) {
+	age := now.Sub(mark.Wall)
+	isDue := age >= markInterval || age < 0 // the clock was set back
+	if isFirst || isDue || !maps.Equal(boots, mark.Value) {
 		return newMark(s, view(), mark, boots, isFirst, now)
 	}
 	old := s.History[:max(0, len(s.History)-maxUnrecorded)]
@@ -141,7 +143,8 @@ func wasRecovered(s *core.State, v core.View, last table.Row[map[core.NodeName]c
 		}
 	}
 	return slices.ContainsFunc(s.History, func(e core.Event) bool {
-		return e.Kind == core.EventGrant && event.Decode(e).Cause == core.CauseFailover && lost[e.From] && e.Wall.After(last.Wall)
+		isFailover := e.Kind == core.EventGrant && event.Decode(e).Cause == core.CauseFailover
+		return isFailover && lost[e.From] && e.Wall.After(last.Wall)
 	})
 }
 

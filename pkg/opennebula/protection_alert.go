@@ -26,7 +26,8 @@ func NeedsSetup(s *core.State, service core.ServiceName) bool {
 	_, restarts := Restarts(s, service)
 	// The State of a status has no passwords.
 	hasUser := func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" }
-	return spec != nil && !spec.Guests.ByHook && !restarts && slices.ContainsFunc(spec.Probes, hasUser)
+	shouldRestart := spec != nil && !spec.Guests.ByHook
+	return shouldRestart && !restarts && slices.ContainsFunc(spec.Probes, hasUser)
 }
 
 func checkProtection(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {

@@ -82,7 +82,8 @@ func rollbackProblems(snapshot op.Snapshot, list *report.Problems) {
 		runsAsBefore := service.Grant != nil && service.Grant.Phase == core.PhaseRunning && !service.IsTurnedBack()
 		_, restarts := Restarts(&snapshot.State, name)
 		hasEnded := !state.RollsBack(name) && snapshot.Facts.Now.Sub(service.TurnedBack.At) > rollbackStartTime
-		if service.TurnedBack.Pending() && service.IsTurnedBack() && hasEnded && restarts {
+		awaitsComparison := service.TurnedBack.Pending() && service.IsTurnedBack()
+		if awaitsComparison && hasEnded && restarts {
 			list.Report(report.RankAtRisk, report.Finding{
 				Kind: "comparison", Subject: report.AboutService(name), JoinsCard: report.CardID("repair", name),
 				Title: report.Fact("restarts of VMs are suspended until keepone has compared the database with every host"),

@@ -98,7 +98,8 @@ func (n NUMA) Reserve(t Topology) (left NUMA, lack string) {
 
 func (n *NUMANode) hasMemoryFor(t Topology, cell Cell) bool {
 	hasPages := t.PageSize <= 0 || n.Pages[t.PageSize] >= cell.Memory/t.PageSize
-	return hasPages && n.Memory >= cell.Memory && (t.OnlyNode == "" || t.OnlyNode == n.ID)
+	isAllowed := t.OnlyNode == "" || t.OnlyNode == n.ID
+	return isAllowed && hasPages && n.Memory >= cell.Memory
 }
 
 func (n *NUMANode) hasCPUsFor(t Topology, cell Cell) bool {

@@ -42,7 +42,7 @@ func (c *Conn) use(volume core.VolumeSpec, img *rbd.Image) (storage.Checked, err
 	}
 	state := c.poolStates()
 	found.Paused = state.paused()
-	found.BalancesReads = len(state.Primaries) > 0
+	found.BalancesReads = len(state.Primaries) > 0 // an entry of any pool makes the whole osdmap require Reef clients
 	for _, part := range parts {
 		if part.written && state.full(part.pool) && !slices.Contains(found.Full, part.pool) {
 			found.Full = append(found.Full, part.pool)

@@ -33,5 +33,6 @@ func (t *tracker) attributeManagerStops() {
 func (a *Absence) precedes(r event.Record) bool {
 	heard, _ := a.LastHeartbeat()
 	hasLasted := a.IsOpen() || a.End.ID > r.ID
-	return a.Loss.Node != r.Node && hasLasted && heard <= r.At && r.At.Sub(heard) < managerReaction
+	isRecent := heard <= r.At && r.At.Sub(heard) < managerReaction
+	return a.Loss.Node != r.Node && hasLasted && isRecent
 }

@@ -157,7 +157,8 @@ func (t *tracker) addPromotion(r event.Record) {
 	t.holders[r.Service] = r.Node
 	o := t.interrupted[r.Service]
 	wasRunning := o == nil && t.stopped[r.Service] == nil
-	if (wasRunning && isManagerStop(r)) || (o != nil && o.GoesAsOrdered()) {
+	isOrdered := o != nil && o.GoesAsOrdered()
+	if (wasRunning && isManagerStop(r)) || isOrdered {
 		end(t.interrupted, r)
 		t.stopped[r.Service] = t.open(Stopped, r.Service, r)
 	}

@@ -58,7 +58,8 @@ func (s *Server) nodesInUse(ctx context.Context, state *core.State, service core
 	return slices.DeleteFunc(state.NodeNames(), func(name core.NodeName) bool {
 		node := state.Nodes[name]
 		loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service, name))
-		return node.Standby || node.State != core.NodeOnline || loss.Value.Open || s.isBeingEvacuated(ctx, state, evacuationKey{service, name})
+		isLost := node.State != core.NodeOnline || loss.Value.Open
+		return node.Standby || isLost || s.isBeingEvacuated(ctx, state, evacuationKey{service, name})
 	})
 }
 

@@ -310,8 +310,8 @@ func (f Facts) isHarmless(machine core.NodeName) bool {
 	loss, _ := opennebula.Losses.Get(&f.State, opennebula.LossKey(fence.Service, machine))
 	isRecorded := loss.Value.Open && loss.Value.Down >= fence.Began
 	mayWrite := func(vm int) bool { return !fence.Covers(vm) }
-	return fence.Step == opennebula.FenceBlocked && isRecorded && len(fence.Foreign) == 0 &&
-		!slices.ContainsFunc(slices.Concat(loss.Value.DownVMs(), loss.Value.Left), mayWrite)
+	blocksAllClients := fence.Step == opennebula.FenceBlocked && len(fence.Foreign) == 0
+	return blocksAllClients && isRecorded && !slices.ContainsFunc(slices.Concat(loss.Value.DownVMs(), loss.Value.Left), mayWrite)
 }
 
 // IsOff reports whether a host of OpenNebula is proven off.

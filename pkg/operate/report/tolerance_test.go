@@ -85,3 +85,19 @@ func TestNodeThatHasNotJoinedFailsTheFenceCheckAndAlerts(t *testing.T) {
 		t.Errorf("got %d alerts, want 1", got)
 	}
 }
+
+func TestWaitingIsAdvisedOnlyIfAVoteCanBeHandedOver(t *testing.T) {
+	snapshot := reporttest.Healthy()
+	snapshot.Facts.View.Voters = []core.NodeName{"a", "b"}
+	expectAdvice := func(beginning string) {
+		t.Helper()
+		if gaps := NewStatus(snapshot, nil).Tolerance.Gaps; len(gaps) != 1 || !strings.HasPrefix(gaps[0].Advice, beginning) {
+			t.Errorf("got %+v, want the advice %q", gaps, beginning)
+		}
+	}
+	expectAdvice("wait until the leader")
+	witness := snapshot.Facts.View.Nodes["w"]
+	witness.Report = nil
+	snapshot.Facts.View.Nodes["w"] = witness
+	expectAdvice("bring the missing nodes back")
+}

@@ -156,7 +156,8 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 		last := n.powerOnOf(name)
 		isPostponed := slices.Contains(record.Fenced, name) && waking < fencedDelay
 		isGivenUp := waking > wakeWindow && last.err == nil
-		if (isPostponed || isGivenUp || slices.Contains(spare, name)) && !isForced {
+		staysOff := isPostponed || isGivenUp || slices.Contains(spare, name)
+		if staysOff && !isForced {
 			continue
 		}
 		boot, hasShutDown := record.shutDownBoot(name)
