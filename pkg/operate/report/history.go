@@ -53,7 +53,8 @@ type Event struct {
 
 	Stored core.Event `json:"-"` // for package event
 
-	isBeforeFirstRun bool // its service was still being installed
+	isBeforeFirstRun bool   // its service was still being installed
+	blackout         uint64 // the event with the time that its phases lack, or 0
 }
 
 // Tone returns whether the event is good or bad news.
@@ -69,10 +70,14 @@ func (e Event) Tone() event.Tone {
 
 // Line returns the event as one line of text.
 func (e Event) Line() string {
-	if e.Drill && e.Phases != nil {
-		return "drill: " + event.Line(e.Stored)
+	line := event.Line(e.Stored)
+	if e.blackout != 0 {
+		line += fmt.Sprintf(". Users waited longer, because the outage began without a leader: see event %d", e.blackout)
 	}
-	return event.Line(e.Stored)
+	if e.Drill && e.Phases != nil {
+		return "drill: " + line
+	}
+	return line
 }
 
 // Phases contains the duration of each phase in seconds.
@@ -85,6 +90,9 @@ type Phases struct {
 	Start   float64 `json:"start"`
 	Probe   float64 `json:"probe"`
 	Total   float64 `json:"total"` // of an outage: how long users waited
+	// the loss happened while no leader could measure it, so "total" is a lower bound. The event "blackout" contains an
+	// upper bound. Missing otherwise
+	AtLeast bool `json:"atLeast,omitempty"`
 }
 
 // NewHistory returns the newest events. An empty service means all services, limit 0 all events.
@@ -92,16 +100,19 @@ func NewHistory(events []core.Event, service core.ServiceName, limit int) Histor
 	h := History{Schema: Schema, Events: []Event{}}
 	drills := openDrills{}
 	installing := servicesBeingInstalled(events)
-	for _, e := range events {
+	records := event.DecodeAll(events)
+	outages := outage.Derive(&core.State{}, records)
+	for i, e := range events {
 		if event.Answers(e) {
 			delete(installing, e.Service)
 		}
-		r := event.Decode(e)
+		r := records[i]
 		drill := drills.includes(r)
 		if service == "" || e.Service == service {
 			out := newEvent(e)
 			out.Drill = drill || r.IsRestoreDrillResult()
 			out.isBeforeFirstRun = installing[e.Service]
+			out.markUnmeasured(outages)
 			h.Events = append(h.Events, out)
 		}
 	}
@@ -109,6 +120,19 @@ func NewHistory(events []core.Event, service core.ServiceName, limit int) Histor
 		h.Events = h.Events[len(h.Events)-limit:]
 	}
 	return h
+}
+
+// markUnmeasured marks the time of a recovery as a lower bound if the loss happened during a blackout.
+func (e *Event) markUnmeasured(outages outage.History) {
+	isRecovery := e.Stored.Kind == core.EventFailover || e.Stored.Kind == core.EventGuests
+	if !isRecovery || e.Phases == nil {
+		return
+	}
+	noticed := e.Stored.Wall.Add(-e.Stored.Phases.Total())
+	if o := outages.Leaderless(noticed, e.Stored.Wall); o != nil && o.Kind == outage.Blackout {
+		e.Phases.AtLeast = true
+		e.blackout = o.End.ID
+	}
 }
 
 // servicesBeingInstalled returns the services that have never run before the first of the events. Such a service is blocked

@@ -109,7 +109,7 @@ func quorumLostPermanently(ctx context.Context, s *cloud.Estate) error {
 
 // expectDowntimeAsBound checks that the recorded downtime is not shorter than the real one, and is marked as a bound.
 func (d disaster) expectDowntimeAsBound(waited time.Duration) error {
-	if err := d.AwaitPrinted(d.ctx, "history", "for up to"); err != nil {
+	if err := d.AwaitPrinted(d.ctx, "history", "for up to", "Users waited longer"); err != nil {
 		return err
 	}
 	var status struct {
