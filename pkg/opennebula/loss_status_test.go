@@ -169,3 +169,16 @@ func TestIncompleteListCoversOnlyTheVMsBeyondItsEnd(t *testing.T) {
 		}
 	}
 }
+
+// The stored obstacle is from before the rollback, and the host may be back since.
+func TestVMsWaitForTheComparisonAfterARollback(t *testing.T) {
+	loss := Loss{Open: true, Pending: []int{7}, Names: []string{"db"}, Obstacle: "n1 is silent", Times: LossTimes{Answered: 1}}
+	snapshot := withRow(t, func(s *core.State) (core.SetRow, error) { return Losses.Put(s, LossKey("front", "n1"), loss) }, time.Hour)
+	service := snapshot.State.Services["front"]
+	service.TurnedBack = core.TurnedBack{Cause: core.TurnRollback, At: 5}
+	snapshot.State.Services["front"] = service
+	got := problemTexts(report.NewStatus(snapshot, []report.Feature{Status}))
+	if !strings.Contains(got, "until it has compared the older database") || strings.Contains(got, loss.Obstacle) {
+		t.Errorf("got %q, want the comparison as the only cause", got)
+	}
+}

@@ -95,3 +95,19 @@ func TestReasonsOfVMsThatDoNotRun(t *testing.T) {
 		}
 	})
 }
+
+// The scheduler of OpenNebula 6 sends one VM to each host in a round, and leaves a message with the others.
+func TestVMThatWaitsForTheSchedulersNextRoundHasNoReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		cloud.add(3, 3)
+		second := cloud.add(3, 3)
+		second.pinned = "Cannot dispatch VM to any Host"
+		if left := drainFor(t, s, schedulerRounds-5*time.Second); len(left) != 1 || left[0].Reason != "" {
+			t.Errorf("before the next round: %+v", left)
+		}
+		if left := drainFor(t, s, 2*schedulerRounds); len(left) != 1 || left[0].Reason != second.pinned {
+			t.Errorf("after two rounds: %+v", left)
+		}
+	})
+}

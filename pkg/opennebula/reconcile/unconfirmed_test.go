@@ -190,6 +190,7 @@ func TestDiskThatAnotherVMHasGot(t *testing.T) {
 	expect(12, "VM 13 on kvm1 uses its disk one/one-4")
 	f.Places[0].Failure = ""
 	expect(12, "Never start it as it is")
+	expect(12, "`onevm recover --success` if that ends in EPILOG_FAILURE")
 }
 
 func TestVMThatWasOffInTheSnapshotStaysOff(t *testing.T) {

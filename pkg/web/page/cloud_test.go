@@ -138,6 +138,18 @@ func TestOldReadingIsMarkedAndPredictsNothing(t *testing.T) {
 	}
 }
 
+// OpenNebula lists such a VM as running until it notices the loss.
+func TestExcludedVMIsOffWithItsHost(t *testing.T) {
+	for name, c := range map[string]scene{"n2 is up": unprotected(t), "n2 is off": lostHost(t)} {
+		c.report.VMs[1].Protection = opennebula.ProtectionExcluded // db1 on n2
+		delete(c.State.Tables, opennebula.Losses.Name)
+		text := textOfPage(t, c.view(t, Query{}))
+		if strings.Contains(text, "off with its host") != (name == "n2 is off") {
+			t.Errorf("%s:\n%s", name, text)
+		}
+	}
+}
+
 func TestQuerySelectsVMs(t *testing.T) {
 	for query, want := range map[string][]string{
 		"":                  {"db1", "mail", "web1", "dns", "web2", "git"},
