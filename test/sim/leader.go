@@ -139,16 +139,27 @@ func (m raftMember) AddVoter(ctx context.Context, name core.NodeName, _ string) 
 
 // Demote implements leader.Members.
 func (m raftMember) Demote(ctx context.Context, name core.NodeName) error {
-	return m.configure(ctx, func(r *raft, n *node) error { r.unvote(n); return nil }, name)
+	return m.configure(ctx, func(r *raft, n *node) error { return r.takeVote(n) }, name)
 }
 
 // Remove implements leader.Members.
 func (m raftMember) Remove(ctx context.Context, name core.NodeName) error {
 	return m.configure(ctx, func(r *raft, n *node) error {
-		r.unvote(n)
+		if err := r.takeVote(n); err != nil {
+			return err
+		}
 		delete(r.members, n)
 		return nil
 	}, name)
+}
+
+// takeVote keeps the last voter, as Raft does.
+func (r *raft) takeVote(n *node) error {
+	if len(r.voters) == 1 && r.votes(n) {
+		return errors.New("need at least one voter")
+	}
+	r.unvote(n)
+	return nil
 }
 
 // configure changes Raft's configuration, if a majority has this daemon for the leader.
@@ -163,6 +174,12 @@ func (m raftMember) configure(ctx context.Context, change func(*raft, *node) err
 		return err
 	}
 	p.w.say("%s votes: %v", name, r.votes(p.w.names[name]))
+	if d := m.d; !r.votes(d.n) { // a node that was removed can win an election before its vote is taken
+		p.w.on(d.n, 0, func() {
+			d.follow()
+			r.reconsider()
+		})
+	}
 	r.reconsider()
 	return nil
 }

@@ -155,3 +155,15 @@ func TestHostThatStaysOffIsAProblemAfterItsVMsHaveMoved(t *testing.T) {
 		t.Errorf("the status does not advise the power-on: %+v", p.status().Problems)
 	}
 }
+
+// A node can win an election after its removal was committed, and before its vote is taken.
+func TestRemovedLeaderStepsDown(t *testing.T) {
+	w := New(Shape{Seed: 1, Nodes: 3, Services: 1, Policy: "default", Manager: core.ManagerKeepone}, true)
+	w.Run(10 * time.Second)
+	removed := w.raft.leader
+	w.commit(removed, func(core.State) core.Command { return core.Leave{Node: removed.name} })
+	w.Run(w.now + 30*time.Second)
+	if _, isMember := w.raft.newest().Nodes[removed.name]; isMember || !w.hasLeader() || w.raft.leader == removed {
+		t.Errorf("%s is a member: %t. The voters are %v", removed.name, isMember, w.raft.voterNames())
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"sync"
 	"time"
 )
@@ -50,14 +51,14 @@ func Seeds(o Options) Summary {
 	for range max(o.Jobs, 1) {
 		jobs.Go(func() {
 			for seed := range next {
-				outcome := Play(Draw(seed), false)
+				outcome, hasPanicked := playSeed(seed)
 				mu.Lock()
 				s.add(outcome)
 				if outcome.Bad() {
 					fmt.Fprintf(o.Out, "seed %d: %v %s\n", seed, outcome.Broken, outcome.Stalled)
 				}
 				mu.Unlock()
-				if outcome.Bad() {
+				if outcome.Bad() && !hasPanicked {
 					runs := shrinkRuns
 					if o.Whole {
 						runs = 0
@@ -80,6 +81,16 @@ func Seeds(o Options) Summary {
 	fmt.Fprintf(o.Out, "played: %.1f of %.0f cluster hours event by event, the rest was calm\n", (s.Time - s.Calm).Hours(), s.Time.Hours())
 	fmt.Fprintln(o.Out, s.line(o.First))
 	return s
+}
+
+// playSeed turns a panic into a violation, so that the seed is named, and the other seeds are played.
+func playSeed(seed uint64) (o Outcome, hasPanicked bool) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			o, hasPanicked = Outcome{Broken: []string{fmt.Sprintf("panic: %v\n%s", cause, debug.Stack())}}, true
+		}
+	}()
+	return Play(Draw(seed), false), false
 }
 
 func (s *Summary) add(o Outcome) {
