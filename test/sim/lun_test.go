@@ -54,3 +54,11 @@ run 70s`)
 	p.wantEvent("failed", "the container exited")
 	p.wantServed()
 }
+
+// Such a target can never cut a client off, so repairs and waiting don't help.
+func TestFenceIsAdvisedIfAVolumeIsNotReleasedAndNothingCanCutItOff(t *testing.T) {
+	p := play(t, "lun\nplain-preempt\npolicy bmc-only\nprefer one n2\nat 20s unmount-fails n2 one\nat 21s ask-switchover one n3\nrun 60s")
+	if !p.isAdvised("keepone fence n2") {
+		t.Errorf("the status does not advise the fence: %+v", p.status().Cards)
+	}
+}
