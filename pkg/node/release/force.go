@@ -19,7 +19,7 @@ func (t *teardown) force(ctx context.Context) {
 		return errors.Join(errs...)
 	})
 	if !t.result.Contained { // a process may have hung on the connection, and can exit now
-		t.contain(ctx)
+		t.contain(ctx, t.options.ContainTimeout)
 	}
 }
 

@@ -38,7 +38,8 @@ func (t *teardown) containStuck(ctx context.Context) {
 		populated, err := t.cgroups.Populated(cgroup)
 		return err == nil && !populated, err
 	}) == nil
-	if hasExited { // they were only slow, so a repeated stop can vacate the volume
+	if hasExited { // they were only slow, so this stop can vacate the volume
+		t.contain(context.WithoutCancel(ctx), callTimeout)
 		return
 	}
 	const dyingCounts = true

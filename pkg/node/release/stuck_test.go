@@ -53,15 +53,15 @@ func TestStopWithStuckProcesses(t *testing.T) {
 	}
 }
 
-// TestStopWithSlowExit: processes that exit late do not cost a fence.
+// TestStopWithSlowExit: processes that exit late do not cost a fence, neither by the leader nor by Pacemaker.
 func TestStopWithSlowExit(t *testing.T) {
 	dir, w := t.TempDir(), newStuckHost()
 	w.deviceStays = false
 	w.after = func() { w.running = !slices.Contains(w.log, "sync") }
 	saveCleanMapperExit(t, dir)
 	synctest.Test(t, func(t *testing.T) {
-		if res := w.host().stop(t.Context(), dir, exampleRecord(), Options{}.withDefaults()); res.Contained && !res.Vacated {
-			t.Errorf("the first stop makes the leader order a fence: %+v", res)
+		if res := w.host().stop(t.Context(), dir, exampleRecord(), Options{}.withDefaults()); !res.Contained || !res.Vacated {
+			t.Errorf("the first stop: %+v", res)
 		}
 		if res := w.host().stop(t.Context(), dir, exampleRecord(), Options{}.withDefaults()); !res.Vacated {
 			t.Errorf("the second stop: %+v", res)

@@ -42,12 +42,12 @@ func (t *teardown) fail(reason string) {
 func (h *host) stopContainer(ctx context.Context, runDir string, r Record, o Options) Result {
 	t := &teardown{host: h.sparingLaterRuns(runDir, r), runDir: runDir, record: r, options: o}
 	t.shutDown(ctx)
-	t.contain(ctx)
+	t.contain(ctx, o.ContainTimeout)
 	if o.UnmountFollows && !t.prepareUnmount(ctx) {
 		t.markDirty()
 		t.step(context.WithoutCancel(ctx), "cut", schedulingMargin, t.cutStorage) // I7: neither a process nor the unmount may wait for the storage
 		if !t.result.Contained {
-			t.contain(ctx)
+			t.contain(ctx, o.ContainTimeout)
 		}
 	}
 	return t.result
@@ -64,7 +64,7 @@ func (t *teardown) prepareUnmount(ctx context.Context) bool {
 func (h *host) stop(ctx context.Context, runDir string, r Record, o Options) Result {
 	t := &teardown{host: h.sparingLaterRuns(runDir, r), runDir: runDir, record: r, options: o}
 	t.shutDown(ctx)
-	t.contain(ctx)
+	t.contain(ctx, o.ContainTimeout)
 	defer t.lockStorage(ctx)()
 	if err := r.checkLaterRun(runDir); err != nil {
 		t.result.Contained = false // I7: a later run of the service is running
@@ -118,12 +118,15 @@ func (t *teardown) shutDown(ctx context.Context) {
 	}
 }
 
-func (t *teardown) contain(ctx context.Context) {
-	c := t.host.contain(ctx, t.runDir, t.record, t.options.Reason, t.options.ContainTimeout, false)
+func (t *teardown) contain(ctx context.Context, timeout time.Duration) {
+	c := t.host.contain(ctx, t.runDir, t.record, t.options.Reason, timeout, false)
 	t.result.Contained = c.Done
 	t.result.Steps = append(t.result.Steps, Step{Name: "contain", Took: c.Took})
 	for _, reason := range c.Reasons {
-		t.fail("contain: " + reason)
+		t.result.Reasons = append(t.result.Reasons, "contain: "+reason)
+	}
+	if c.Done && len(c.Reasons) > 0 { // without Done nothing is vacated anyway, unless the processes exit later
+		t.dirty = true
 	}
 	if c.Done && len(t.record.Network.Links) > 0 {
 		t.leaveBridge(t.record.Network.Links[0])
