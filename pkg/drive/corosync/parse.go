@@ -3,6 +3,7 @@ package corosync
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,8 @@ type Quorum struct {
 	Total    int // present votes
 	Needed   int // votes for a quorum
 	Members  []Member
+	// BreaksTies means that exactly half of the votes may be a quorum (auto_tie_breaker).
+	BreaksTies bool
 }
 
 // Member is a node of this node's partition.
@@ -27,6 +30,8 @@ type Member struct {
 	Votes int
 	Name  string // in the cluster document; its address if corosync.conf has no name
 	Local bool
+	// HasDeviceVote means that the quorum device votes for a partition with this member.
+	HasDeviceVote bool
 }
 
 // ParseQuorum reads the output of corosync-quorumtool -s -p (3.1). It returns an error if the line
@@ -62,6 +67,8 @@ func ParseQuorum(text []byte) (Quorum, error) {
 			q.Expected = int(number(value, 31))
 		case "Total votes":
 			q.Total = int(number(value, 31))
+		case "Flags":
+			q.BreaksTies = slices.Contains(strings.Fields(value), "AutoTieBreaker")
 		case "Quorum":
 			q.Needed = int(number(value, 31)) // "2 Activity blocked" without quorum
 		}
@@ -88,7 +95,10 @@ func member(line string) (Member, bool) {
 	if err != nil {
 		return Member{}, false
 	}
-	return Member{ID: uint32(id), Votes: int(votes), Name: string(core.NodeFromHostName(fields[len(fields)-1])), Local: local}, true
+	return Member{
+		ID: uint32(id), Votes: int(votes), Name: string(core.NodeFromHostName(fields[len(fields)-1])), Local: local,
+		HasDeviceVote: len(fields) > 3 && slices.Contains(strings.Split(fields[2], ","), "V"), // as in "A,V,NMW"
+	}, true
 }
 
 // number returns the number at the start of a string, or 0.

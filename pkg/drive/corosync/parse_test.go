@@ -24,9 +24,9 @@ func TestParseQuorum(t *testing.T) {
 	for name, want := range map[string]Quorum{
 		"quorum.txt": {
 			Quorate: true, NodeID: 1, RingID: "1.d", Expected: 3, Total: 3, Needed: 2,
-			Members: []Member{{1, 1, "n1", true}, {2, 1, "n2", false}, {3, 1, "n3", false}},
+			Members: []Member{{ID: 1, Votes: 1, Name: "n1", Local: true}, {ID: 2, Votes: 1, Name: "n2"}, {ID: 3, Votes: 1, Name: "n3"}},
 		},
-		"quorum-lost.txt": {NodeID: 1, RingID: "1.11", Expected: 3, Total: 1, Needed: 2, Members: []Member{{1, 1, "n1", true}}},
+		"quorum-lost.txt": {NodeID: 1, RingID: "1.11", Expected: 3, Total: 1, Needed: 2, Members: []Member{{ID: 1, Votes: 1, Name: "n1", Local: true}}},
 	} {
 		got, err := ParseQuorum(fixture(t, name))
 		if err != nil || !reflect.DeepEqual(got, want) {

@@ -82,9 +82,12 @@ func (r Role) args() []string {
 // 0, it stays until Clear.
 func Move(ctx context.Context, r Role, node string, ends time.Duration) error {
 	return forNode(ctx, node, func(host string) error {
-		argv := append([]string{"crm_resource", "--move", "--node", host}, r.args()...)
-		return run(ctx, queryTimeout, fmt.Sprintf("move %s to %s", r.Resource, host), append(argv, lifetime(ends)...)...)
+		return run(ctx, queryTimeout, fmt.Sprintf("move %s to %s", r.Resource, host), append(moveCommand(r, host), lifetime(ends)...)...)
 	})
+}
+
+func moveCommand(r Role, host string) []string {
+	return append([]string{"crm_resource", "--move", "--node", host}, r.args()...)
 }
 
 // Clear removes the constraint of Move, if there is one. A ban of another node stays.
@@ -106,9 +109,12 @@ func lifetime(d time.Duration) []string {
 func Standby(ctx context.Context, node string, on bool) error {
 	value := map[bool]string{true: "on", false: "off"}[on]
 	return forNode(ctx, node, func(host string) error {
-		return run(ctx, queryTimeout, fmt.Sprintf("set standby of %s %s", host, value),
-			"crm_attribute", "--node", host, "--name", "standby", "--update", value, "--lifetime", "forever")
+		return run(ctx, queryTimeout, fmt.Sprintf("set standby of %s %s", host, value), standbyCommand(host, value)...)
 	})
+}
+
+func standbyCommand(host, value string) []string {
+	return []string{"crm_attribute", "--node", host, "--name", "standby", "--update", value, "--lifetime", "forever"}
 }
 
 // settleTimeout is the timeout for Settle. Pacemaker probes every resource on every node, which takes a second on
@@ -130,14 +136,20 @@ func MaintenanceMode(ctx context.Context, on bool) error {
 
 // Stop disables a resource until Start.
 func Stop(ctx context.Context, resource string) error {
-	return run(ctx, queryTimeout, "set target-role of "+resource,
-		"crm_resource", "--resource", resource, "--meta", "--set-parameter", "target-role", "--parameter-value", "Stopped")
+	return run(ctx, queryTimeout, "set target-role of "+resource, stopCommand(resource)...)
+}
+
+func stopCommand(resource string) []string {
+	return []string{"crm_resource", "--resource", resource, "--meta", "--set-parameter", "target-role", "--parameter-value", "Stopped"}
+}
+
+func startCommand(resource string) []string {
+	return []string{"crm_resource", "--resource", resource, "--meta", "--delete-parameter", "target-role"}
 }
 
 // Start enables a resource again. Pacemaker decides where it runs.
 func Start(ctx context.Context, resource string) error {
-	err := run(ctx, queryTimeout, "delete target-role of "+resource,
-		"crm_resource", "--resource", resource, "--meta", "--delete-parameter", "target-role")
+	err := run(ctx, queryTimeout, "delete target-role of "+resource, startCommand(resource)...)
 	if errors.Is(err, ErrUnknown) && exists(ctx, resource) {
 		return nil // Pacemaker 3.0 reports an error if there is nothing to delete
 	}
