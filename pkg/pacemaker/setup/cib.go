@@ -39,11 +39,12 @@ type Pair struct {
 	Value string `xml:"value,attr"`
 }
 
-// Resources contains primitives, groups and clones.
+// Resources contains clones, groups and primitives. Clones come first, because Pacemaker probes resources in this order. After
+// a refresh it would restart a group that it has found before the promoted volume.
 type Resources struct {
-	Primitives []Primitive `xml:"primitive"`
-	Groups     []Group     `xml:"group"`
 	Clones     []Clone     `xml:"clone"`
+	Groups     []Group     `xml:"group"`
+	Primitives []Primitive `xml:"primitive"`
 }
 
 // Primitive is one resource.
@@ -179,6 +180,12 @@ func set(id string, pairs ...string) []Set {
 		s.Pairs = append(s.Pairs, Pair{ID: id + "-" + pair[0], Name: pair[0], Value: pair[1]})
 	}
 	return []Set{s}
+}
+
+// metaAttributes returns the options of a resource. The set has the name that pcs, crmsh and crm_resource give it. With
+// another name crm_resource would add a second set, which pcs ignores.
+func metaAttributes(resource string, pairs ...string) []Set {
+	return set(resource+"-meta_attributes", pairs...)
 }
 
 // value returns the value of a name. Like Pacemaker it uses the first list that has the name.

@@ -1,5 +1,5 @@
 // Package setup makes the configuration of Pacemaker and corosync for a cluster document, and lists
-// how a live configuration differs from it. It does no I/O.
+// how a live configuration differs from it. Only CheckRecovery does I/O.
 package setup
 
 import (
@@ -161,7 +161,7 @@ func (b *builder) controller() {
 	p.Ops = ops(controller,
 		op{name: "start", timeout: short, onFail: "ignore"}, op{name: "stop", timeout: short, onFail: "ignore"},
 		op{name: "monitor", interval: 10 * time.Second, timeout: short, onFail: "ignore"})
-	b.clone(Clone{ID: controller + "-clone", Meta: set(controller+"-clone-meta", "interleave", "true"), Primitive: p})
+	b.clone(Clone{ID: controller + "-clone", Meta: metaAttributes(controller+"-clone", "interleave", "true"), Primitive: p})
 }
 
 // params returns the parameters of a resource of keepone's agents. It adds the run directory if
@@ -192,7 +192,7 @@ func (b *builder) promotable(svc core.ServiceSpec) {
 		op{name: "monitor", role: "Promoted", interval: 10 * time.Second, timeout: short},
 		op{name: "monitor", role: "Unpromoted", interval: 11 * time.Second, timeout: short}) // two monitors need two intervals
 	meta := append([]string{"promotable", "true", "promoted-max", "1", "promoted-node-max", "1", "clone-node-max", "1", "interleave", "true"}, failures(svc)...)
-	b.clone(Clone{ID: clone, Meta: set(clone+"-meta", meta...), Primitive: p})
+	b.clone(Clone{ID: clone, Meta: metaAttributes(clone, meta...), Primitive: p})
 
 	fs := ocf(FileSystem(svc.Name), "heartbeat", "Filesystem")
 	// The same options as in blockfs.Mount. The file system is checked before each mount, because a
@@ -211,7 +211,7 @@ func (b *builder) promotable(svc core.ServiceSpec) {
 		op{name: "start", timeout: startTimeout(svc)}, op{name: "stop", timeout: 60 * time.Second, onFail: "ignore"},
 		op{name: "monitor", interval: 20 * time.Second, timeout: 40 * time.Second})
 	b.cib.Resources.Groups = append(b.cib.Resources.Groups, Group{
-		ID: group, Meta: set(group+"-meta", failures(svc)...), Primitives: []Primitive{fs, b.container(svc, "container")},
+		ID: group, Meta: metaAttributes(group, failures(svc)...), Primitives: []Primitive{fs, b.container(svc, "container")},
 	})
 
 	b.eligible(svc.Name, clone)
@@ -225,7 +225,7 @@ func (b *builder) promotable(svc core.ServiceSpec) {
 // one adds a service as one resource.
 func (b *builder) one(svc core.ServiceSpec) {
 	p := b.container(svc, "whole")
-	p.Meta = set(p.ID+"-meta", failures(svc)...)
+	p.Meta = metaAttributes(p.ID, failures(svc)...)
 	b.cib.Resources.Primitives = append(b.cib.Resources.Primitives, p)
 	b.eligible(svc.Name, p.ID)
 	for i, node := range svc.Prefer {

@@ -10,16 +10,28 @@
     </crm_config>
     <nodes/>
     <resources>
+      <clone id="keepone-controller-clone">
+        <meta_attributes id="keepone-controller-clone-meta_attributes">
+          <nvpair id="keepone-controller-clone-meta_attributes-interleave" name="interleave" value="true"/>
+        </meta_attributes>
+        <primitive id="keepone-controller" class="ocf" provider="keepone" type="controller">
+          <operations>
+            <op id="keepone-controller-start" name="start" interval="0s" timeout="20s" on-fail="ignore"/>
+            <op id="keepone-controller-stop" name="stop" interval="0s" timeout="20s" on-fail="ignore"/>
+            <op id="keepone-controller-monitor" name="monitor" interval="10s" timeout="20s" on-fail="ignore"/>
+          </operations>
+        </primitive>
+      </clone>
       <primitive id="container-one" class="ocf" provider="keepone" type="container">
         <instance_attributes id="container-one-params">
           <nvpair id="container-one-params-service" name="service" value="one"/>
           <nvpair id="container-one-params-mode" name="mode" value="whole"/>
           <nvpair id="container-one-params-attempts" name="attempts" value="3"/>
         </instance_attributes>
-        <meta_attributes id="container-one-meta">
-          <nvpair id="container-one-meta-migration-threshold" name="migration-threshold" value="3"/>
-          <nvpair id="container-one-meta-failure-timeout" name="failure-timeout" value="600s"/>
-          <nvpair id="container-one-meta-resource-stickiness" name="resource-stickiness" value="1000"/>
+        <meta_attributes id="container-one-meta_attributes">
+          <nvpair id="container-one-meta_attributes-migration-threshold" name="migration-threshold" value="3"/>
+          <nvpair id="container-one-meta_attributes-failure-timeout" name="failure-timeout" value="600s"/>
+          <nvpair id="container-one-meta_attributes-resource-stickiness" name="resource-stickiness" value="1000"/>
         </meta_attributes>
         <operations>
           <op id="container-one-start" name="start" interval="0s" timeout="1080s"/>
@@ -42,18 +54,6 @@
           <op id="fence-keepone-monitor" name="monitor" interval="60s" timeout="30s"/>
         </operations>
       </primitive>
-      <clone id="keepone-controller-clone">
-        <meta_attributes id="keepone-controller-clone-meta">
-          <nvpair id="keepone-controller-clone-meta-interleave" name="interleave" value="true"/>
-        </meta_attributes>
-        <primitive id="keepone-controller" class="ocf" provider="keepone" type="controller">
-          <operations>
-            <op id="keepone-controller-start" name="start" interval="0s" timeout="20s" on-fail="ignore"/>
-            <op id="keepone-controller-stop" name="stop" interval="0s" timeout="20s" on-fail="ignore"/>
-            <op id="keepone-controller-monitor" name="monitor" interval="10s" timeout="20s" on-fail="ignore"/>
-          </operations>
-        </primitive>
-      </clone>
     </resources>
     <constraints>
       <rsc_location id="eligible-container-one" rsc="container-one">

@@ -10,6 +10,81 @@
     </crm_config>
     <nodes/>
     <resources>
+      <clone id="keepone-controller-clone">
+        <meta_attributes id="keepone-controller-clone-meta_attributes">
+          <nvpair id="keepone-controller-clone-meta_attributes-interleave" name="interleave" value="true"/>
+        </meta_attributes>
+        <primitive id="keepone-controller" class="ocf" provider="keepone" type="controller">
+          <operations>
+            <op id="keepone-controller-start" name="start" interval="0s" timeout="20s" on-fail="ignore"/>
+            <op id="keepone-controller-stop" name="stop" interval="0s" timeout="20s" on-fail="ignore"/>
+            <op id="keepone-controller-monitor" name="monitor" interval="10s" timeout="20s" on-fail="ignore"/>
+          </operations>
+        </primitive>
+      </clone>
+      <clone id="rbd-one-clone">
+        <meta_attributes id="rbd-one-clone-meta_attributes">
+          <nvpair id="rbd-one-clone-meta_attributes-promotable" name="promotable" value="true"/>
+          <nvpair id="rbd-one-clone-meta_attributes-promoted-max" name="promoted-max" value="1"/>
+          <nvpair id="rbd-one-clone-meta_attributes-promoted-node-max" name="promoted-node-max" value="1"/>
+          <nvpair id="rbd-one-clone-meta_attributes-clone-node-max" name="clone-node-max" value="1"/>
+          <nvpair id="rbd-one-clone-meta_attributes-interleave" name="interleave" value="true"/>
+          <nvpair id="rbd-one-clone-meta_attributes-migration-threshold" name="migration-threshold" value="3"/>
+          <nvpair id="rbd-one-clone-meta_attributes-failure-timeout" name="failure-timeout" value="600s"/>
+          <nvpair id="rbd-one-clone-meta_attributes-resource-stickiness" name="resource-stickiness" value="1000"/>
+        </meta_attributes>
+        <primitive id="rbd-one" class="ocf" provider="keepone" type="rbd">
+          <instance_attributes id="rbd-one-params">
+            <nvpair id="rbd-one-params-service" name="service" value="one"/>
+          </instance_attributes>
+          <operations>
+            <op id="rbd-one-start" name="start" interval="0s" timeout="60s"/>
+            <op id="rbd-one-promote" name="promote" interval="0s" timeout="1080s"/>
+            <op id="rbd-one-demote" name="demote" interval="0s" timeout="120s"/>
+            <op id="rbd-one-stop" name="stop" interval="0s" timeout="120s"/>
+            <op id="rbd-one-monitor-promoted" name="monitor" interval="10s" timeout="20s" role="Promoted"/>
+            <op id="rbd-one-monitor-unpromoted" name="monitor" interval="11s" timeout="20s" role="Unpromoted"/>
+          </operations>
+        </primitive>
+      </clone>
+      <group id="group-one">
+        <meta_attributes id="group-one-meta_attributes">
+          <nvpair id="group-one-meta_attributes-migration-threshold" name="migration-threshold" value="3"/>
+          <nvpair id="group-one-meta_attributes-failure-timeout" name="failure-timeout" value="600s"/>
+          <nvpair id="group-one-meta_attributes-resource-stickiness" name="resource-stickiness" value="1000"/>
+        </meta_attributes>
+        <primitive id="fs-one" class="ocf" provider="heartbeat" type="Filesystem">
+          <instance_attributes id="fs-one-params">
+            <nvpair id="fs-one-params-device" name="device" value="/run/keepone/dev/one"/>
+            <nvpair id="fs-one-params-directory" name="directory" value="/var/lib/keepone/volumes/one"/>
+            <nvpair id="fs-one-params-fstype" name="fstype" value="ext4"/>
+            <nvpair id="fs-one-params-options" name="options" value="errors=remount-ro,data_err=abort,noatime,dirsync"/>
+            <nvpair id="fs-one-params-run_fsck" name="run_fsck" value="force"/>
+          </instance_attributes>
+          <operations>
+            <op id="fs-one-start" name="start" interval="0s" timeout="180s"/>
+            <op id="fs-one-stop" name="stop" interval="0s" timeout="60s" on-fail="ignore"/>
+            <op id="fs-one-monitor" name="monitor" interval="20s" timeout="40s"/>
+          </operations>
+        </primitive>
+        <primitive id="container-one" class="ocf" provider="keepone" type="container">
+          <instance_attributes id="container-one-params">
+            <nvpair id="container-one-params-service" name="service" value="one"/>
+            <nvpair id="container-one-params-mode" name="mode" value="container"/>
+            <nvpair id="container-one-params-attempts" name="attempts" value="3"/>
+          </instance_attributes>
+          <operations>
+            <op id="container-one-start" name="start" interval="0s" timeout="180s"/>
+            <op id="container-one-stop" name="stop" interval="0s" timeout="120s"/>
+            <op id="container-one-monitor" name="monitor" interval="10s" timeout="20s"/>
+            <op id="container-one-monitor-20" name="monitor" interval="30s" timeout="20s">
+              <instance_attributes id="container-one-monitor-20-params">
+                <nvpair id="container-one-monitor-20-params-OCF_CHECK_LEVEL" name="OCF_CHECK_LEVEL" value="20"/>
+              </instance_attributes>
+            </op>
+          </operations>
+        </primitive>
+      </group>
       <primitive id="fence-n1" class="stonith" type="fence_keepone">
         <instance_attributes id="fence-n1-params">
           <nvpair id="fence-n1-params-pcmk_reboot_timeout" name="pcmk_reboot_timeout" value="60s"/>
@@ -91,81 +166,6 @@
           <op id="bmc-n3-monitor" name="monitor" interval="60s" timeout="30s"/>
         </operations>
       </primitive>
-      <group id="group-one">
-        <meta_attributes id="group-one-meta">
-          <nvpair id="group-one-meta-migration-threshold" name="migration-threshold" value="3"/>
-          <nvpair id="group-one-meta-failure-timeout" name="failure-timeout" value="600s"/>
-          <nvpair id="group-one-meta-resource-stickiness" name="resource-stickiness" value="1000"/>
-        </meta_attributes>
-        <primitive id="fs-one" class="ocf" provider="heartbeat" type="Filesystem">
-          <instance_attributes id="fs-one-params">
-            <nvpair id="fs-one-params-device" name="device" value="/run/keepone/dev/one"/>
-            <nvpair id="fs-one-params-directory" name="directory" value="/var/lib/keepone/volumes/one"/>
-            <nvpair id="fs-one-params-fstype" name="fstype" value="ext4"/>
-            <nvpair id="fs-one-params-options" name="options" value="errors=remount-ro,data_err=abort,noatime,dirsync"/>
-            <nvpair id="fs-one-params-run_fsck" name="run_fsck" value="force"/>
-          </instance_attributes>
-          <operations>
-            <op id="fs-one-start" name="start" interval="0s" timeout="180s"/>
-            <op id="fs-one-stop" name="stop" interval="0s" timeout="60s" on-fail="ignore"/>
-            <op id="fs-one-monitor" name="monitor" interval="20s" timeout="40s"/>
-          </operations>
-        </primitive>
-        <primitive id="container-one" class="ocf" provider="keepone" type="container">
-          <instance_attributes id="container-one-params">
-            <nvpair id="container-one-params-service" name="service" value="one"/>
-            <nvpair id="container-one-params-mode" name="mode" value="container"/>
-            <nvpair id="container-one-params-attempts" name="attempts" value="3"/>
-          </instance_attributes>
-          <operations>
-            <op id="container-one-start" name="start" interval="0s" timeout="180s"/>
-            <op id="container-one-stop" name="stop" interval="0s" timeout="120s"/>
-            <op id="container-one-monitor" name="monitor" interval="10s" timeout="20s"/>
-            <op id="container-one-monitor-20" name="monitor" interval="30s" timeout="20s">
-              <instance_attributes id="container-one-monitor-20-params">
-                <nvpair id="container-one-monitor-20-params-OCF_CHECK_LEVEL" name="OCF_CHECK_LEVEL" value="20"/>
-              </instance_attributes>
-            </op>
-          </operations>
-        </primitive>
-      </group>
-      <clone id="keepone-controller-clone">
-        <meta_attributes id="keepone-controller-clone-meta">
-          <nvpair id="keepone-controller-clone-meta-interleave" name="interleave" value="true"/>
-        </meta_attributes>
-        <primitive id="keepone-controller" class="ocf" provider="keepone" type="controller">
-          <operations>
-            <op id="keepone-controller-start" name="start" interval="0s" timeout="20s" on-fail="ignore"/>
-            <op id="keepone-controller-stop" name="stop" interval="0s" timeout="20s" on-fail="ignore"/>
-            <op id="keepone-controller-monitor" name="monitor" interval="10s" timeout="20s" on-fail="ignore"/>
-          </operations>
-        </primitive>
-      </clone>
-      <clone id="rbd-one-clone">
-        <meta_attributes id="rbd-one-clone-meta">
-          <nvpair id="rbd-one-clone-meta-promotable" name="promotable" value="true"/>
-          <nvpair id="rbd-one-clone-meta-promoted-max" name="promoted-max" value="1"/>
-          <nvpair id="rbd-one-clone-meta-promoted-node-max" name="promoted-node-max" value="1"/>
-          <nvpair id="rbd-one-clone-meta-clone-node-max" name="clone-node-max" value="1"/>
-          <nvpair id="rbd-one-clone-meta-interleave" name="interleave" value="true"/>
-          <nvpair id="rbd-one-clone-meta-migration-threshold" name="migration-threshold" value="3"/>
-          <nvpair id="rbd-one-clone-meta-failure-timeout" name="failure-timeout" value="600s"/>
-          <nvpair id="rbd-one-clone-meta-resource-stickiness" name="resource-stickiness" value="1000"/>
-        </meta_attributes>
-        <primitive id="rbd-one" class="ocf" provider="keepone" type="rbd">
-          <instance_attributes id="rbd-one-params">
-            <nvpair id="rbd-one-params-service" name="service" value="one"/>
-          </instance_attributes>
-          <operations>
-            <op id="rbd-one-start" name="start" interval="0s" timeout="60s"/>
-            <op id="rbd-one-promote" name="promote" interval="0s" timeout="1080s"/>
-            <op id="rbd-one-demote" name="demote" interval="0s" timeout="120s"/>
-            <op id="rbd-one-stop" name="stop" interval="0s" timeout="120s"/>
-            <op id="rbd-one-monitor-promoted" name="monitor" interval="10s" timeout="20s" role="Promoted"/>
-            <op id="rbd-one-monitor-unpromoted" name="monitor" interval="11s" timeout="20s" role="Unpromoted"/>
-          </operations>
-        </primitive>
-      </clone>
     </resources>
     <constraints>
       <rsc_location id="eligible-rbd-one-clone" rsc="rbd-one-clone">

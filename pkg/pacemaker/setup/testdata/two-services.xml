@@ -10,21 +10,73 @@
     </crm_config>
     <nodes/>
     <resources>
-      <primitive id="fence-keepone" class="stonith" type="fence_keepone">
-        <instance_attributes id="fence-keepone-params">
-          <nvpair id="fence-keepone-params-pcmk_reboot_timeout" name="pcmk_reboot_timeout" value="60s"/>
-          <nvpair id="fence-keepone-params-pcmk_off_timeout" name="pcmk_off_timeout" value="60s"/>
-          <nvpair id="fence-keepone-params-pcmk_host_check" name="pcmk_host_check" value="dynamic-list"/>
-        </instance_attributes>
-        <operations>
-          <op id="fence-keepone-monitor" name="monitor" interval="60s" timeout="30s"/>
-        </operations>
-      </primitive>
+      <clone id="keepone-controller-clone">
+        <meta_attributes id="keepone-controller-clone-meta_attributes">
+          <nvpair id="keepone-controller-clone-meta_attributes-interleave" name="interleave" value="true"/>
+        </meta_attributes>
+        <primitive id="keepone-controller" class="ocf" provider="keepone" type="controller">
+          <operations>
+            <op id="keepone-controller-start" name="start" interval="0s" timeout="20s" on-fail="ignore"/>
+            <op id="keepone-controller-stop" name="stop" interval="0s" timeout="20s" on-fail="ignore"/>
+            <op id="keepone-controller-monitor" name="monitor" interval="10s" timeout="20s" on-fail="ignore"/>
+          </operations>
+        </primitive>
+      </clone>
+      <clone id="rbd-one-clone">
+        <meta_attributes id="rbd-one-clone-meta_attributes">
+          <nvpair id="rbd-one-clone-meta_attributes-promotable" name="promotable" value="true"/>
+          <nvpair id="rbd-one-clone-meta_attributes-promoted-max" name="promoted-max" value="1"/>
+          <nvpair id="rbd-one-clone-meta_attributes-promoted-node-max" name="promoted-node-max" value="1"/>
+          <nvpair id="rbd-one-clone-meta_attributes-clone-node-max" name="clone-node-max" value="1"/>
+          <nvpair id="rbd-one-clone-meta_attributes-interleave" name="interleave" value="true"/>
+          <nvpair id="rbd-one-clone-meta_attributes-migration-threshold" name="migration-threshold" value="3"/>
+          <nvpair id="rbd-one-clone-meta_attributes-failure-timeout" name="failure-timeout" value="600s"/>
+          <nvpair id="rbd-one-clone-meta_attributes-resource-stickiness" name="resource-stickiness" value="1000"/>
+        </meta_attributes>
+        <primitive id="rbd-one" class="ocf" provider="keepone" type="rbd">
+          <instance_attributes id="rbd-one-params">
+            <nvpair id="rbd-one-params-service" name="service" value="one"/>
+          </instance_attributes>
+          <operations>
+            <op id="rbd-one-start" name="start" interval="0s" timeout="60s"/>
+            <op id="rbd-one-promote" name="promote" interval="0s" timeout="1080s"/>
+            <op id="rbd-one-demote" name="demote" interval="0s" timeout="120s"/>
+            <op id="rbd-one-stop" name="stop" interval="0s" timeout="120s"/>
+            <op id="rbd-one-monitor-promoted" name="monitor" interval="10s" timeout="20s" role="Promoted"/>
+            <op id="rbd-one-monitor-unpromoted" name="monitor" interval="11s" timeout="20s" role="Unpromoted"/>
+          </operations>
+        </primitive>
+      </clone>
+      <clone id="rbd-two-clone">
+        <meta_attributes id="rbd-two-clone-meta_attributes">
+          <nvpair id="rbd-two-clone-meta_attributes-promotable" name="promotable" value="true"/>
+          <nvpair id="rbd-two-clone-meta_attributes-promoted-max" name="promoted-max" value="1"/>
+          <nvpair id="rbd-two-clone-meta_attributes-promoted-node-max" name="promoted-node-max" value="1"/>
+          <nvpair id="rbd-two-clone-meta_attributes-clone-node-max" name="clone-node-max" value="1"/>
+          <nvpair id="rbd-two-clone-meta_attributes-interleave" name="interleave" value="true"/>
+          <nvpair id="rbd-two-clone-meta_attributes-migration-threshold" name="migration-threshold" value="3"/>
+          <nvpair id="rbd-two-clone-meta_attributes-failure-timeout" name="failure-timeout" value="600s"/>
+          <nvpair id="rbd-two-clone-meta_attributes-resource-stickiness" name="resource-stickiness" value="1000"/>
+        </meta_attributes>
+        <primitive id="rbd-two" class="ocf" provider="keepone" type="rbd">
+          <instance_attributes id="rbd-two-params">
+            <nvpair id="rbd-two-params-service" name="service" value="two"/>
+          </instance_attributes>
+          <operations>
+            <op id="rbd-two-start" name="start" interval="0s" timeout="60s"/>
+            <op id="rbd-two-promote" name="promote" interval="0s" timeout="1520s"/>
+            <op id="rbd-two-demote" name="demote" interval="0s" timeout="187s"/>
+            <op id="rbd-two-stop" name="stop" interval="0s" timeout="187s"/>
+            <op id="rbd-two-monitor-promoted" name="monitor" interval="10s" timeout="20s" role="Promoted"/>
+            <op id="rbd-two-monitor-unpromoted" name="monitor" interval="11s" timeout="20s" role="Unpromoted"/>
+          </operations>
+        </primitive>
+      </clone>
       <group id="group-one">
-        <meta_attributes id="group-one-meta">
-          <nvpair id="group-one-meta-migration-threshold" name="migration-threshold" value="3"/>
-          <nvpair id="group-one-meta-failure-timeout" name="failure-timeout" value="600s"/>
-          <nvpair id="group-one-meta-resource-stickiness" name="resource-stickiness" value="1000"/>
+        <meta_attributes id="group-one-meta_attributes">
+          <nvpair id="group-one-meta_attributes-migration-threshold" name="migration-threshold" value="3"/>
+          <nvpair id="group-one-meta_attributes-failure-timeout" name="failure-timeout" value="600s"/>
+          <nvpair id="group-one-meta_attributes-resource-stickiness" name="resource-stickiness" value="1000"/>
         </meta_attributes>
         <primitive id="fs-one" class="ocf" provider="heartbeat" type="Filesystem">
           <instance_attributes id="fs-one-params">
@@ -59,10 +111,10 @@
         </primitive>
       </group>
       <group id="group-two">
-        <meta_attributes id="group-two-meta">
-          <nvpair id="group-two-meta-migration-threshold" name="migration-threshold" value="3"/>
-          <nvpair id="group-two-meta-failure-timeout" name="failure-timeout" value="600s"/>
-          <nvpair id="group-two-meta-resource-stickiness" name="resource-stickiness" value="1000"/>
+        <meta_attributes id="group-two-meta_attributes">
+          <nvpair id="group-two-meta_attributes-migration-threshold" name="migration-threshold" value="3"/>
+          <nvpair id="group-two-meta_attributes-failure-timeout" name="failure-timeout" value="600s"/>
+          <nvpair id="group-two-meta_attributes-resource-stickiness" name="resource-stickiness" value="1000"/>
         </meta_attributes>
         <primitive id="fs-two" class="ocf" provider="heartbeat" type="Filesystem">
           <instance_attributes id="fs-two-params">
@@ -95,68 +147,16 @@
           </operations>
         </primitive>
       </group>
-      <clone id="keepone-controller-clone">
-        <meta_attributes id="keepone-controller-clone-meta">
-          <nvpair id="keepone-controller-clone-meta-interleave" name="interleave" value="true"/>
-        </meta_attributes>
-        <primitive id="keepone-controller" class="ocf" provider="keepone" type="controller">
-          <operations>
-            <op id="keepone-controller-start" name="start" interval="0s" timeout="20s" on-fail="ignore"/>
-            <op id="keepone-controller-stop" name="stop" interval="0s" timeout="20s" on-fail="ignore"/>
-            <op id="keepone-controller-monitor" name="monitor" interval="10s" timeout="20s" on-fail="ignore"/>
-          </operations>
-        </primitive>
-      </clone>
-      <clone id="rbd-one-clone">
-        <meta_attributes id="rbd-one-clone-meta">
-          <nvpair id="rbd-one-clone-meta-promotable" name="promotable" value="true"/>
-          <nvpair id="rbd-one-clone-meta-promoted-max" name="promoted-max" value="1"/>
-          <nvpair id="rbd-one-clone-meta-promoted-node-max" name="promoted-node-max" value="1"/>
-          <nvpair id="rbd-one-clone-meta-clone-node-max" name="clone-node-max" value="1"/>
-          <nvpair id="rbd-one-clone-meta-interleave" name="interleave" value="true"/>
-          <nvpair id="rbd-one-clone-meta-migration-threshold" name="migration-threshold" value="3"/>
-          <nvpair id="rbd-one-clone-meta-failure-timeout" name="failure-timeout" value="600s"/>
-          <nvpair id="rbd-one-clone-meta-resource-stickiness" name="resource-stickiness" value="1000"/>
-        </meta_attributes>
-        <primitive id="rbd-one" class="ocf" provider="keepone" type="rbd">
-          <instance_attributes id="rbd-one-params">
-            <nvpair id="rbd-one-params-service" name="service" value="one"/>
-          </instance_attributes>
-          <operations>
-            <op id="rbd-one-start" name="start" interval="0s" timeout="60s"/>
-            <op id="rbd-one-promote" name="promote" interval="0s" timeout="1080s"/>
-            <op id="rbd-one-demote" name="demote" interval="0s" timeout="120s"/>
-            <op id="rbd-one-stop" name="stop" interval="0s" timeout="120s"/>
-            <op id="rbd-one-monitor-promoted" name="monitor" interval="10s" timeout="20s" role="Promoted"/>
-            <op id="rbd-one-monitor-unpromoted" name="monitor" interval="11s" timeout="20s" role="Unpromoted"/>
-          </operations>
-        </primitive>
-      </clone>
-      <clone id="rbd-two-clone">
-        <meta_attributes id="rbd-two-clone-meta">
-          <nvpair id="rbd-two-clone-meta-promotable" name="promotable" value="true"/>
-          <nvpair id="rbd-two-clone-meta-promoted-max" name="promoted-max" value="1"/>
-          <nvpair id="rbd-two-clone-meta-promoted-node-max" name="promoted-node-max" value="1"/>
-          <nvpair id="rbd-two-clone-meta-clone-node-max" name="clone-node-max" value="1"/>
-          <nvpair id="rbd-two-clone-meta-interleave" name="interleave" value="true"/>
-          <nvpair id="rbd-two-clone-meta-migration-threshold" name="migration-threshold" value="3"/>
-          <nvpair id="rbd-two-clone-meta-failure-timeout" name="failure-timeout" value="600s"/>
-          <nvpair id="rbd-two-clone-meta-resource-stickiness" name="resource-stickiness" value="1000"/>
-        </meta_attributes>
-        <primitive id="rbd-two" class="ocf" provider="keepone" type="rbd">
-          <instance_attributes id="rbd-two-params">
-            <nvpair id="rbd-two-params-service" name="service" value="two"/>
-          </instance_attributes>
-          <operations>
-            <op id="rbd-two-start" name="start" interval="0s" timeout="60s"/>
-            <op id="rbd-two-promote" name="promote" interval="0s" timeout="1520s"/>
-            <op id="rbd-two-demote" name="demote" interval="0s" timeout="187s"/>
-            <op id="rbd-two-stop" name="stop" interval="0s" timeout="187s"/>
-            <op id="rbd-two-monitor-promoted" name="monitor" interval="10s" timeout="20s" role="Promoted"/>
-            <op id="rbd-two-monitor-unpromoted" name="monitor" interval="11s" timeout="20s" role="Unpromoted"/>
-          </operations>
-        </primitive>
-      </clone>
+      <primitive id="fence-keepone" class="stonith" type="fence_keepone">
+        <instance_attributes id="fence-keepone-params">
+          <nvpair id="fence-keepone-params-pcmk_reboot_timeout" name="pcmk_reboot_timeout" value="60s"/>
+          <nvpair id="fence-keepone-params-pcmk_off_timeout" name="pcmk_off_timeout" value="60s"/>
+          <nvpair id="fence-keepone-params-pcmk_host_check" name="pcmk_host_check" value="dynamic-list"/>
+        </instance_attributes>
+        <operations>
+          <op id="fence-keepone-monitor" name="monitor" interval="60s" timeout="30s"/>
+        </operations>
+      </primitive>
     </resources>
     <constraints>
       <rsc_location id="eligible-rbd-one-clone" rsc="rbd-one-clone">
