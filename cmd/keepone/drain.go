@@ -67,8 +67,9 @@ func confirmQuorumRisk(ctx context.Context, c *console.Console, node core.NodeNa
 			return nil // the drain itself reports it
 		}
 		f := snapshot.Facts
-		if f.View.Settled || f.FromFollower || clock.Since(ctx, began) > timeout {
-			if risk := core.QuorumRisk(snapshot.State, f.View, f.Now, node); risk != "" {
+		isSettled := f.View.Settled && !f.AwaitsForecast()
+		if isSettled || f.FromFollower || clock.Since(ctx, began) > timeout {
+			if risk := f.QuorumRisk(snapshot.State, node); risk != "" {
 				if c.IsTerminal() && !c.Yes {
 					return c.Confirm(ctx, risk+".")
 				}

@@ -150,12 +150,16 @@ func leaderSnapshot(ctx context.Context, c *console.Console) (op.Snapshot, error
 	return snapshot, err
 }
 
-// retryUntilSettled repeats query while a new leader waits for the reports of the nodes.
+// retryUntilSettled repeats query while a new leader waits for the reports of the nodes, or Pacemaker's scheduler is running.
 func retryUntilSettled(ctx context.Context, query func() error) error {
-	const interval, maxTries = 500 * time.Millisecond, 8 // a new leader has all reports after 2 s
+	const interval = 500 * time.Millisecond
 	for try := 1; ; try++ {
 		err := query()
-		if !errors.Is(err, whatif.ErrLeaderTooNew) || try == maxTries {
+		maxTries := 8 // a new leader has all reports after 2 s
+		if errors.Is(err, whatif.ErrManagerPending) {
+			maxTries = 40
+		}
+		if !whatif.IsTemporary(err) || try >= maxTries {
 			return err
 		}
 		select {

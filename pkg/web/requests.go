@@ -3,7 +3,6 @@ package web
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
@@ -162,7 +161,7 @@ func (s *Server) planDrill(ctx context.Context, service core.ServiceName) (whati
 			return whatif.DrillPlan{}, err
 		}
 		plan, err := report.PrepareDrill(snapshot, s.Views, d)
-		if !errors.Is(err, whatif.ErrLeaderTooNew) || clock.Since(ctx, began) >= requests.SettleTimeout {
+		if !whatif.IsTemporary(err) || clock.Since(ctx, began) >= requests.SettleTimeout {
 			if err != nil {
 				err = api.Refuse("%v", err)
 			}

@@ -210,9 +210,9 @@ func (a *App) volumeFull(ctx context.Context, name core.ServiceName) bool {
 
 // factsForChecks waits until a new leader has the reports of the nodes, because it can't give a verdict before.
 func (a *App) factsForChecks(ctx context.Context) op.Facts {
-	facts := a.status.Best(ctx)
+	facts := a.requests.Facts(ctx)
 	if facts.Quorum && !facts.View.Settled {
-		return a.requests.SettledFacts(ctx)
+		facts = a.requests.SettledFacts(ctx)
 	}
-	return facts
+	return a.requests.WithForecast(ctx, facts)
 }

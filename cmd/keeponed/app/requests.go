@@ -21,9 +21,12 @@ import (
 func (a *App) newRequests(daemon context.Context) *requests.Server {
 	return &requests.Server{
 		Node: a.file.Name, Cluster: a.replica, Keys: a.id, Log: a.log, Port: a.file.Ports.API, Started: a.began, Current: a.current, Token: rand.Text,
-		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) },
-		AddLocal: func(ctx context.Context, facts *op.Facts, spec core.Spec) {
-			a.offers.Manager.CorrectFacts(facts, spec)
+		Facts: func(ctx context.Context) op.Facts {
+			facts := a.status.Best(ctx)
+			a.offers.Manager.CorrectFacts(&facts, a.replica.State().Spec)
+			return facts
+		},
+		AddLocal: func(ctx context.Context, facts *op.Facts, _ core.Spec) {
 			facts.Guarded = status.Guarded(ctx, a.file.RunDir)
 		},
 		Go:   func(f func(context.Context)) { a.wait.Go(func() { f(daemon) }) },

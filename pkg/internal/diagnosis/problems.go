@@ -21,7 +21,11 @@ func (b builder) problems(s Status) []Problem {
 		if svc.isDown() || svc.State == StateStarting || b.sharedStorageReason(svc.Name) != "" {
 			at = RankServiceDown
 		}
-		list.Report(at, b.serviceProblems(svc)...)
+		findings := b.serviceProblems(svc)
+		if f, isHeldDown := b.heldDownByManager(svc, findings); isHeldDown {
+			at, findings = RankServiceDown, []Finding{f}
+		}
+		list.Report(at, findings...)
 		list.Report(RankMinor, svc.cacheProblems()...)
 		b.probeProblems(svc, &list)
 		b.networkProblems(svc, s.Nodes, &list)
@@ -276,6 +280,7 @@ func (b builder) noCandidateProblem(svc Service) Finding {
 		Effect: "If " + svc.Holder + " fails, " + svc.Name + " stays down",
 		Steps:  []string{"fix the problems of the other nodes"},
 	}
+	placement, _ := b.facts.Forecast.After(core.NodeName(svc.Holder), core.ServiceName(svc.Name))
 	switch {
 	case len(drained) > 0:
 		f.Cause = strings.Join(drained, ", ") + " is drained"
@@ -286,6 +291,8 @@ func (b builder) noCandidateProblem(svc Service) Finding {
 	case others == 0:
 		f.Cause = "the cluster has no other node for it"
 		f.Steps[0] = "add a node"
+	case placement.Remedy != "":
+		f.Cause, f.Steps[0] = placement.Cause, placement.Remedy
 	}
 	return f
 }

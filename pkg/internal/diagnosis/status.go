@@ -370,7 +370,7 @@ func (b builder) service(svc core.Service) Service {
 		}
 		out.VLAN = spec.Network.VLAN
 		found, _ := core.Candidates(b.state, b.facts.View, b.facts.Now, spec.Name, core.NodeName(out.Holder))
-		for _, name := range found {
+		for _, name := range b.facts.Forecast.Successors(core.NodeName(out.Holder), spec.Name, found) {
 			out.Next = append(out.Next, string(name))
 		}
 	}

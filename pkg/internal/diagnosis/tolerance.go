@@ -36,7 +36,7 @@ const (
 
 // Gap is a loss that a service or a VM would not survive.
 type Gap struct {
-	Kind     string   `json:"kind"`     // "quorum", "ceph", "maintenance", "failover" or "vms"
+	Kind     string   `json:"kind"`     // "quorum", "ceph", "maintenance", "failover", "manager" or "vms"
 	Machines []string `json:"machines"` // the loss of any one of them is enough. Empty for "vms"
 	Reason   string   `json:"reason"`
 	Advice   string   `json:"advice"`
@@ -82,6 +82,9 @@ func (b builder) addServiceGaps(s Status, t *Tolerance) {
 			t.Unknown = svc.Name + " is not known to be running"
 		}
 	}
+	if err := b.facts.Forecast.Err(); err != nil {
+		t.Unknown = err.Error()
+	}
 	excluded := ExcludedNodes(b.snapshot(), s.Features)
 	for _, machine := range b.state.Spec.Machines() {
 		name := machine.Name
@@ -89,7 +92,7 @@ func (b builder) addServiceGaps(s Status, t *Tolerance) {
 		if !isOnline && b.state.Spec.Host(name) == nil {
 			continue
 		}
-		loss := whatif.Loss{Node: name, ManagerExcludes: excluded, Ceph: outlook.Recoveries[name]}
+		loss := whatif.Loss{Node: name, ManagerExcludes: excluded, Manager: b.facts.Forecast, Ceph: outlook.Recoveries[name]}
 		if obstacle := whatif.Survival(b.state, b.facts.View, b.facts.Now, loss); obstacle.Kind != "" {
 			t.addGap(string(name), obstacle)
 			continue
@@ -150,6 +153,8 @@ func (t *Tolerance) addGap(machine string, obstacle whatif.Obstacle) {
 		gap.Advice = "when your work allows it: `keepone maintenance off`"
 	case whatif.NoFailover:
 		gap.Advice = "`keepone what-if --lose " + machine + "` shows the details"
+	case whatif.ByManager:
+		gap.Advice = cmp.Or(obstacle.Remedy, showScores)
 	}
 	t.Gaps = append(t.Gaps, gap)
 }

@@ -49,6 +49,7 @@ var causesOfGaps = map[whatif.ObstacleKind][]string{
 	whatif.NoQuorum:   {KindLost, kindDaemon, kindUnjoined, kindTwoNodes, kindCandidates, "new"},
 	whatif.NoCeph:     {KindLost},
 	whatif.NoFailover: {KindLost, kindCandidates, kindFencing, KindStorage, kindPowerOffs, kindDown},
+	whatif.ByManager:  {kindCandidates, kindDown},
 }
 
 // addUnexplainedGaps adds a problem for each gap whose cause is not listed yet.

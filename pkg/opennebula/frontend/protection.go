@@ -172,7 +172,7 @@ func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (
 		return none, fmt.Errorf("read OpenNebula's VMs: %w", err)
 	}
 	in := protection.Input{Service: service, Features: p.Views, Ceph: p.cephSurvey(ctx)}
-	facts := p.SettledFacts(ctx)
+	facts := p.WithForecast(ctx, p.SettledFacts(ctx))
 	if !facts.Quorum || facts.FromFollower || !facts.View.Settled {
 		return none, errors.New("the cluster has no leader")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
 // The methods. Those that change the cluster need root.
@@ -46,7 +47,23 @@ type Facts struct {
 	StateTime    core.Time                               `json:",omitempty"` // time of the newest command in the leader's State
 	Now          core.Time                               // cluster time of these facts
 	At           time.Time                               // wall clock of the node that collected them
-	Extra        Extra                                   `json:"-"`
+	// Forecast is nil unless Pacemaker runs the services. It is also nil in maintenance mode, and from an older leader.
+	Forecast *whatif.ManagerForecast `json:",omitempty"`
+	Extra    Extra                   `json:"-"`
+}
+
+// AwaitsForecast reports whether Pacemaker's scheduler will have a forecast within seconds.
+func (f Facts) AwaitsForecast() bool { return f.Quorum && whatif.IsTemporary(f.Forecast.Err()) }
+
+// QuorumRisk returns a warning if keepone or corosync would lose its quorum without a node, and otherwise "".
+func (f Facts) QuorumRisk(s core.State, node core.NodeName) string {
+	if risk := core.QuorumRisk(s, f.View, f.Now, node); risk != "" {
+		return risk
+	}
+	if why := f.Forecast.WhyQuorumNeeds(node); why != "" {
+		return "If " + string(node) + " is rebooted or powered off now, Pacemaker stops every service, because " + why
+	}
+	return ""
 }
 
 // FailedProbes are the failing probes of each node and service.

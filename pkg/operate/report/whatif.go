@@ -86,6 +86,7 @@ type WhatIfStep struct {
 // NewWhatIf returns the prediction for a loss, based on a daemon's snapshot.
 func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf, error) {
 	q.ManagerExcludes = diagnosis.ExcludedNodes(snapshot, features)
+	q.Manager = snapshot.Facts.Forecast
 	a, err := whatif.Predict(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, q)
 	if err != nil {
 		return WhatIf{}, fmt.Errorf("what if %s were lost: %w", q.Node, err)

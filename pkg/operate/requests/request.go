@@ -71,7 +71,7 @@ func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within 
 	}
 	if ask.Kind == core.RequestDrain && err == nil && answer.State == core.RequestDone {
 		facts := s.Facts(ctx) // another node may have been lost during the drain
-		if risk := core.QuorumRisk(s.Cluster.State(), facts.View, facts.Now, ask.Node); risk != "" {
+		if risk := facts.QuorumRisk(s.Cluster.State(), ask.Node); risk != "" {
 			answer.Text += ". " + risk
 		}
 	}

@@ -123,3 +123,18 @@ func (s *Server) SettledFacts(ctx context.Context) op.Facts {
 		}
 	}
 }
+
+// forecastTimeout is the time that Pacemaker's scheduler needs for the loss of each of 15 nodes, on a busy node.
+const forecastTimeout = 20 * time.Second
+
+// WithForecast returns the facts, or newer ones if Pacemaker's scheduler has not finished its forecast yet.
+func (s *Server) WithForecast(ctx context.Context, seen op.Facts) op.Facts {
+	const interval = 200 * time.Millisecond
+	for began := clock.Now(ctx); seen.AwaitsForecast() && clock.Since(ctx, began) < forecastTimeout; {
+		if clock.Pause(ctx, interval) != nil {
+			break
+		}
+		seen = s.Facts(ctx)
+	}
+	return seen
+}

@@ -23,6 +23,7 @@ type Drill struct {
 	// the node on which the operator requested the drill; it controls the drill until the end
 	AskedOn         core.NodeName
 	ManagerExcludes map[core.NodeName]string // see Loss
+	Manager         *ManagerForecast         // nil without Pacemaker
 	Ceph            ceph.Survey              // the zero value: not known
 	VMs             map[core.NodeName]int    // how many run on each node; nil: not known
 }
@@ -52,7 +53,7 @@ func PlanDrill(s core.State, v core.View, now core.Time, d Drill) (DrillPlan, er
 	if why != "" {
 		return DrillPlan{}, fmt.Errorf("%w: %s", ErrDrillRefused, why)
 	}
-	loss := Loss{Node: node, ManagerExcludes: d.ManagerExcludes}
+	loss := Loss{Node: node, ManagerExcludes: d.ManagerExcludes, Manager: d.Manager}
 	if d.needsPowerOff(s) { // otherwise the node's monitors and OSDs stay
 		loss.Ceph = d.Ceph.Recovery(*s.Spec.Node(node))
 	}
@@ -67,6 +68,9 @@ func PlanDrill(s core.State, v core.View, now core.Time, d Drill) (DrillPlan, er
 		return DrillPlan{}, fmt.Errorf("%w: without %s there would be %s", ErrDrillRefused, node, a.Halted)
 	}
 	for _, o := range a.Services {
+		if o.manager != nil {
+			return DrillPlan{}, fmt.Errorf("%w: %s would be down without %s, because %s", ErrDrillRefused, o.Service, node, o.Missing)
+		}
 		if !o.Held {
 			continue
 		}

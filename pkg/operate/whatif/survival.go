@@ -11,6 +11,7 @@ import (
 type Obstacle struct {
 	Kind   ObstacleKind
 	Reason string // does not name the machine, unless it differs between machines
+	Remedy string // empty unless Pacemaker is the cause
 }
 
 // ObstacleKind identifies an Obstacle.
@@ -22,6 +23,7 @@ const (
 	NoCeph        ObstacleKind = "ceph"
 	InMaintenance ObstacleKind = "maintenance"
 	NoFailover    ObstacleKind = "failover" // no proof, or no node to start on
+	ByManager     ObstacleKind = "manager"  // Pacemaker would stop the service, or not start it
 )
 
 // roughTick is enough for the outcome, but not for the times.
@@ -34,11 +36,11 @@ func Survival(s core.State, v core.View, now core.Time, loss Loss) Obstacle {
 	halted := w.haltReason()
 	switch {
 	case halted != "" && !s.Maintenance.On:
-		return Obstacle{NoQuorum, halted}
+		return Obstacle{Kind: NoQuorum, Reason: halted}
 	case loss.Ceph.Never != "":
-		return Obstacle{NoCeph, "Ceph would accept no writes, because " + loss.Ceph.Never}
+		return Obstacle{Kind: NoCeph, Reason: "Ceph would accept no writes, because " + loss.Ceph.Never}
 	case !holds(s, loss.Node):
-		return Obstacle{}
+		return managerObstacle(s, loss)
 	}
 	w = newSimulation(s, v, now, loss)
 	w.tick = roughTick
@@ -46,10 +48,26 @@ func Survival(s core.State, v core.View, now core.Time, loss Loss) Obstacle {
 		switch {
 		case o.Missing == "":
 		case s.Maintenance.On:
-			return Obstacle{InMaintenance, o.Missing}
+			return Obstacle{Kind: InMaintenance, Reason: o.Missing}
+		case o.manager != nil:
+			return o.manager.obstacle(o.Service)
 		default:
-			return Obstacle{NoFailover, fmt.Sprintf("%s would stay down. Reason: %s", o.Service, o.Missing)}
+			return Obstacle{Kind: NoFailover, Reason: fmt.Sprintf("%s would stay down. Reason: %s", o.Service, o.Missing)}
 		}
 	}
 	return Obstacle{}
+}
+
+// managerObstacle returns why Pacemaker would stop a service after the loss of a node that holds none.
+func managerObstacle(s core.State, loss Loss) Obstacle {
+	for _, name := range s.ServiceNames() {
+		if p, isKnown := loss.Manager.After(loss.Node, name); isKnown && len(p.Nodes) == 0 {
+			return p.obstacle(name)
+		}
+	}
+	return Obstacle{}
+}
+
+func (p Placement) obstacle(service core.ServiceName) Obstacle {
+	return Obstacle{Kind: ByManager, Reason: fmt.Sprintf("%s would be down, because %s", service, p.Cause), Remedy: p.Remedy}
 }

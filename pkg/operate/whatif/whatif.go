@@ -25,6 +25,7 @@ type Loss struct {
 	// ManagerExcludes lists the nodes on which the cluster manager would start nothing, with the reason. keepone
 	// can't know that from its own State.
 	ManagerExcludes map[core.NodeName]string
+	Manager         *ManagerForecast // nil without Pacemaker
 	// Ceph describes how Ceph survives the loss. The zero value means that Ceph is not interrupted, or that this is
 	// unknown.
 	Ceph ceph.Recovery
@@ -57,6 +58,8 @@ type Outcome struct {
 	Missing    string // what it would still wait for; for a service on another node why it would stop there
 	Candidates []core.NodeName
 	Vetoes     map[core.NodeName]string // nodes that can't run it now, with the reason
+
+	manager *Placement // if that is what Missing describes
 }
 
 // Step is one event that would be committed.
@@ -89,6 +92,9 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 	}
 	if s.Spec.Host(loss.Node) != nil {
 		return predictForHost(s, v, now, loss), nil
+	}
+	if err := loss.Manager.Err(); err != nil {
+		return Prediction{}, err
 	}
 	w := newSimulation(s, v, now, loss)
 	for _, name := range s.ServiceNames() {
@@ -209,6 +215,7 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 		o.Missing = w.waitsFor(svc, a.Halted, o)
 	}
 	o.endUnlessEmpty(w.endReason(a.Halted))
+	w.applyManager(&o)
 	return o
 }
 

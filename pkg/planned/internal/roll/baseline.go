@@ -22,7 +22,7 @@ type observation struct {
 	state  core.State
 	now    core.Time
 	status report.Status
-	view   core.View
+	facts  op.Facts
 	ceph   ceph.Health
 }
 
@@ -30,11 +30,11 @@ var errUnsettled = errors.New("no leader has received heartbeats from every node
 
 // observe returns an error if the cluster can't be assessed now.
 func (c *Controller) observe(ctx context.Context) (observation, error) {
-	facts := c.Facts(ctx)
+	facts := c.WithForecast(ctx, c.Facts(ctx))
 	if !facts.Quorum || !facts.View.Settled {
 		return observation{}, errUnsettled
 	}
-	o := observation{state: c.Cluster.State(), now: c.Cluster.Now(), view: facts.View}
+	o := observation{state: c.Cluster.State(), now: c.Cluster.Now(), facts: facts}
 	o.status = report.NewStatus(op.Snapshot{State: o.state, Facts: facts}, c.Views)
 	var err error
 	o.ceph, err = c.CephHealth(ctx, &o.state)
@@ -147,10 +147,10 @@ func (o observation) compare(before planned.Baseline, phase nodePhase) step.Resu
 // allReport checks that the leader has recent heartbeats and reports of every node. State learns of a loss later.
 func (o observation) allReport() step.Result {
 	for _, name := range o.state.NodeNames() {
-		if o.view.Nodes[name].Live != core.LiveOnline {
+		if o.facts.View.Nodes[name].Live != core.LiveOnline {
 			return step.Wait("the leader has no recent heartbeat from %s", name)
 		}
-		if !o.view.CanVote(name) {
+		if !o.facts.View.CanVote(name) {
 			return step.Wait("%s sends heartbeats, but the leader has no recent report from its keeponed. Check `systemctl status keeponed` and the load there", name)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -32,7 +33,7 @@ func (p *poll) mayLeave(ctx context.Context) step.Result {
 	if !result.IsDone() {
 		return result
 	}
-	return step.Unless(p.WhyNeeded(ctx, &state, now.view, []core.NodeName{p.roll.Node}))
+	return step.Unless(p.whyNeeded(ctx, &state, now.facts, p.roll.Node))
 }
 
 // mayBegin is the node's own check just before its command or its reboot. The leader's check may be out of date, for
@@ -45,7 +46,7 @@ func (p *poll) mayBegin(ctx context.Context) step.Result {
 		return result
 	}
 	// libvirt may have taken a while, so these come last.
-	facts := p.Facts(ctx)
+	facts := p.WithForecast(ctx, p.Facts(ctx))
 	state := p.Cluster.State()
 	if !facts.Quorum {
 		return step.Wait("no leader has a quorum")
@@ -53,7 +54,18 @@ func (p *poll) mayBegin(ctx context.Context) step.Result {
 	if result := allPresent(&state, p.now); !result.IsDone() {
 		return result
 	}
-	return step.Unless(p.WhyNeeded(ctx, &state, facts.View, []core.NodeName{p.roll.Node}))
+	return step.Unless(p.whyNeeded(ctx, &state, facts, p.roll.Node))
+}
+
+// whyNeeded returns why Raft, corosync or Ceph needs a node, or "".
+func (c *Controller) whyNeeded(ctx context.Context, state *core.State, facts op.Facts, node core.NodeName) string {
+	if err := facts.Forecast.Err(); err != nil {
+		return err.Error()
+	}
+	if why := facts.Forecast.WhyQuorumNeeds(node); why != "" {
+		return why
+	}
+	return c.WhyNeeded(ctx, state, facts.View, []core.NodeName{node})
 }
 
 // isEmpty checks that the node is drained, and that its reboot would stop no VM without the operator's consent.

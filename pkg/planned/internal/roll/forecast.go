@@ -16,7 +16,7 @@ import (
 // forecast predicts what a roll would do about the VMs of each node, and whether that forbids the roll.
 func (c *Controller) forecast(ctx context.Context, now observation, ask planned.StartRoll, order []core.NodeName) *planned.Forecast {
 	f := &planned.Forecast{VMs: []planned.VMForecast{}, Notes: []string{}}
-	older := olderNodes(now.view, order)
+	older := olderNodes(now.facts.View, order)
 	var unknown error // the first one
 	for _, node := range order {
 		domains, err := evacuation.Domains(ctx, c.Daemon, node)

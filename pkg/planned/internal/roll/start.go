@@ -99,7 +99,7 @@ func (c *Controller) plan(ctx context.Context, ask planned.StartRoll) (planned.R
 	}
 	order := planned.InOrder(&state, state.NodeNames()) // a leader has responded, so there is one
 	for _, node := range order {
-		if reason := c.WhyNeeded(ctx, &state, now.view, []core.NodeName{node}); reason != "" {
+		if reason := c.whyNeeded(ctx, &state, now.facts, node); reason != "" {
 			return planned.Roll{}, api.Refuse("can't start a roll, because %s can't leave: %s", node, reason)
 		}
 	}
