@@ -8,6 +8,8 @@
 //	relay   how fence_keepone reaches the cluster
 //	setup   the configuration that `keepone pacemaker setup` prints and checks
 //
+// internal/scheduler asks Pacemaker's own scheduler for predictions, before requests, and for that check.
+//
 // A stop must work without keeponed (I7), and a start without a committed grant must not (I4). A change of
 // what an agent answers needs a scenario with Pacemaker in test/scenario.
 package pacemaker

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
@@ -16,7 +17,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
 )
 
 // Register adds this feature to a daemon.
@@ -47,14 +50,16 @@ func Register(d *feature.Daemon) {
 	}
 	serve(d.Local, node, fencing)
 	serveNodes(d.Peers, fencing, maintenance)
-	d.Requests.Manager = Requests(crmTools{})
-	d.Loops = append(d.Loops, monitor.Run)
+	live := liveScheduler{scheduler: scheduler.Scheduler{Dir: d.File.RunDir}} // in memory, so a full disk does not matter
+	forecasts := newForecaster(live, cluster.State)
+	d.Requests.Manager = checkedRequests(crmTools{}, live.obstacle)
+	d.Loops = append(d.Loops, monitor.Run, forecasts.run)
 	d.WhenCurrent(node.Publisher.Run)
-	d.Manager = managerOf(d, node, monitor, maintenance)
+	d.Manager = managerOf(d, node, monitor, maintenance, forecasts)
 }
 
 // managerOf returns the functions through which the daemon uses Pacemaker.
-func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Maintenance) feature.Manager {
+func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Maintenance, forecasts *forecaster) feature.Manager {
 	return feature.Manager{
 		Claims: node.Claims, Member: monitor.Member, Quorate: monitor.Quorate,
 		Adopt: func() { LinkDevices(d.File.RunDir, d.Log) },
@@ -79,10 +84,16 @@ func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Mai
 		},
 		AddFacts: func(f *op.Facts, spec core.Spec) {
 			f.View.CorosyncQuorate = monitor.Quorate()
+			var both sync.WaitGroup // each may wait for statusTimeout
+			both.Go(func() { f.Forecast = forecasts.current(context.Background()) })
 			pacemaker.FactsOf.Set(&f.Extra, monitor.Facts(spec))
+			both.Wait()
 		},
 		CorrectFacts: func(f *op.Facts, spec core.Spec) {
 			pacemaker.FactsOf.Set(&f.Extra, monitor.FactsFromHere(pacemaker.FactsOf.Of(f.Extra), spec))
+			if err := f.Forecast.Err(); err != nil && !whatif.IsTemporary(err) && f.Leader != d.File.Name {
+				f.Forecast = forecasts.current(context.Background()) // Pacemaker may be stopped on the leader only
+			}
 		},
 	}
 }

@@ -42,17 +42,23 @@ type Orders interface {
 	Standby(ctx context.Context, node core.NodeName, on bool) error
 }
 
-// Requests returns the requests.Server.Manager that has Pacemaker carry out operators' requests.
+// Requests returns the requests.Server.Manager that has Pacemaker carry out operators' requests. It does not ask
+// Pacemaker's scheduler first, as a daemon does.
 func Requests(orders Orders) func(context.Context, requests.Request) (op.Answer, error) {
+	return checkedRequests(orders, nil)
+}
+
+func checkedRequests(orders Orders, findObstacle obstacleFinder) func(context.Context, requests.Request) (op.Answer, error) {
 	return func(ctx context.Context, r requests.Request) (op.Answer, error) {
-		return request{Request: r, crm: orders}.withPacemaker(ctx)
+		return request{Request: r, crm: orders, findObstacle: findObstacle}.withPacemaker(ctx)
 	}
 }
 
 // request is an operator's request where Pacemaker manages the cluster.
 type request struct {
 	requests.Request
-	crm Orders
+	crm          Orders
+	findObstacle obstacleFinder // may be nil
 }
 
 // withPacemaker carries out a request where Pacemaker manages the cluster.
@@ -135,11 +141,15 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 	case g.Node == r.Node:
 		return op.Answer{}, api.Refuse("%s is already on %s", r.Service, g.Node)
 	}
-	to, err := r.destination(ctx, state, g.Node)
+	wanted, err := r.destinations(ctx, state, g.Node)
 	if err != nil {
 		return op.Answer{}, err
 	}
 	resource, err := r.startable(ctx)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	to, err := r.firstPossible(ctx, resource, wanted)
 	if err != nil {
 		return op.Answer{}, err
 	}
@@ -162,16 +172,15 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 	})
 }
 
-// destination returns the node that the operator named if it can take the service, or else the best
-// node.
-func (r request) destination(ctx context.Context, state core.State, from core.NodeName) (core.NodeName, error) {
+// destinations returns the node that the operator named if it can take the service, or else all that can, the best first.
+func (r request) destinations(ctx context.Context, state core.State, from core.NodeName) ([]core.NodeName, error) {
 	seen := r.Server.SettledFacts(ctx)
 	eligible := core.Eligibilities(state, seen.View, r.Server.Cluster.Now())[r.Service]
 	if to := r.Node; to != "" {
 		if !eligible[to].OK {
-			return "", api.Refuse("%s can't run %s: %s", to, r.Service, cmp.Or(eligible[to].Reason, "it is not a member of the cluster"))
+			return nil, api.Refuse("%s can't run %s: %s", to, r.Service, cmp.Or(eligible[to].Reason, "it is not a member of the cluster"))
 		}
-		return to, nil
+		return []core.NodeName{to}, nil
 	}
 	var names []core.NodeName
 	for name, e := range eligible {
@@ -180,11 +189,12 @@ func (r request) destination(ctx context.Context, state core.State, from core.No
 		}
 	}
 	if len(names) == 0 {
-		return "", api.Refuse("no other node can run %s now, so it stays on %s: `keepone status` shows why", r.Service, from)
+		return nil, api.Refuse("no other node can run %s now, so it stays on %s: `keepone status` shows why", r.Service, from)
 	}
-	return slices.MinFunc(names, func(a, b core.NodeName) int {
+	slices.SortFunc(names, func(a, b core.NodeName) int {
 		return cmp.Or(cmp.Compare(eligible[b].Score, eligible[a].Score), cmp.Compare(a, b))
-	}), nil
+	})
+	return names, nil
 }
 
 // stop disables the service's resource, and waits until no node holds the service.
@@ -197,6 +207,9 @@ func (r request) stop(ctx context.Context) (op.Answer, error) {
 	if err != nil {
 		return op.Answer{}, err
 	}
+	if err := r.checkStop(ctx, resource); err != nil {
+		return op.Answer{}, err
+	}
 	r.Progress.Say("Pacemaker: disable " + resource.Resource)
 	if err := r.crm.Enable(ctx, resource.Resource, false); err != nil {
 		return op.Answer{}, err
@@ -207,6 +220,9 @@ func (r request) stop(ctx context.Context) (op.Answer, error) {
 // start enables the service's resource, and waits until the service responds. If keepone itself keeps the service
 // stopped, start lifts that first.
 func (r request) start(ctx context.Context, state core.State) (op.Answer, error) {
+	if err := r.checkStart(ctx); err != nil {
+		return op.Answer{}, err
+	}
 	if state.Services[r.Service].Stopped {
 		if err := r.Commit(ctx, r.Kind); err != nil {
 			return op.Answer{}, err
@@ -245,6 +261,9 @@ func (r request) restart(ctx context.Context, state core.State) (op.Answer, erro
 		return op.Answer{}, err
 	}
 	container := setup.Container(r.Service)
+	if err := r.checkStop(ctx, crm.Role{Resource: container}); err != nil {
+		return op.Answer{}, err
+	}
 	r.Progress.Say("Pacemaker: stop and start " + container)
 	kept := context.WithoutCancel(ctx)
 	if err := r.crm.Enable(kept, container, false); err != nil {
@@ -278,7 +297,21 @@ func (r request) drain(ctx context.Context, state core.State) (op.Answer, error)
 			return op.Answer{}, err
 		}
 	}
+	for _, service := range requests.HeldBy(state, r.Node) {
+		if !r.hasOtherNode(ctx, state, service) {
+			continue // keepone refuses the drain, and knows the reason better
+		}
+		if err := r.checkDrain(ctx, service); err != nil {
+			return op.Answer{}, err
+		}
+	}
 	return r.standby(ctx, true, state.Nodes[r.Node].Standby)
+}
+
+// hasOtherNode reports whether keepone would let a service run on another node than the one to be drained.
+func (r request) hasOtherNode(ctx context.Context, state core.State, service core.ServiceName) bool {
+	others, _ := core.Candidates(state, r.Server.SettledFacts(ctx).View, r.Server.Cluster.Now(), service, r.Node)
+	return len(others) > 0
 }
 
 // undrain ends the standby of a node. An operator may have put it on standby with Pacemaker's tools
@@ -410,7 +443,11 @@ func (r request) await(ctx context.Context, text string, done func(core.State) b
 // rollBack stops and starts the service through Pacemaker. The request in State makes the next holder roll the
 // volume back.
 func (r request) rollBack(ctx context.Context) (op.Answer, error) {
-	if _, err := r.startable(ctx); err != nil {
+	resource, err := r.startable(ctx)
+	if err == nil {
+		err = r.checkStop(ctx, resource) // a committed rollback would happen at some later start
+	}
+	if err != nil {
 		return op.Answer{}, err
 	}
 	if err := r.Commit(ctx, r.Kind); err != nil {

@@ -1,0 +1,84 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+)
+
+var ban = whatif.Placement{Cause: "a constraint forbids it", Remedy: "`pcs constraint delete ban`"}
+
+func (m *managed) doWith(find func(scheduler.Request) (whatif.Placement, error), ask op.Request) (op.Answer, error) {
+	s := m.server()
+	s.Manager = checkedRequests(m, func(_ context.Context, _ core.Spec, r scheduler.Request) (whatif.Placement, error) { return find(r) })
+	answer, err := s.Do(m.t.Context(), requests.Caller{Name: "root", Access: api.AccessChange}, ask, func(any) error { return nil })
+	time.Sleep(time.Minute) // Pacemaker acts a second later
+	return answer, err
+}
+
+func TestRequestThatPacemakerWouldNotCarryOutChangesNothing(t *testing.T) {
+	for _, ask := range []op.Request{
+		{Kind: core.RequestSwitchover, Service: "one"},
+		{Kind: core.RequestStop, Service: "one"},
+		{Kind: core.RequestStart, Service: "one"},
+		{Kind: core.RequestRestart, Service: "one"},
+		{Kind: core.RequestRollback, Service: "one"},
+		{Kind: core.RequestDrain, Node: "a"},
+	} {
+		for want, failure := range map[string]error{ban.Remedy: nil, "no scheduler": errors.New("no scheduler")} {
+			synctest.Test(t, func(t *testing.T) {
+				m := newManaged(t)
+				if ask.Kind == core.RequestStart {
+					m.move("")
+				}
+				_, err := m.doWith(func(scheduler.Request) (whatif.Placement, error) { return ban, failure }, ask)
+				if !api.IsRefused(err) || !strings.Contains(err.Error(), want) {
+					t.Errorf("%s: got %v, want a refusal with %q", ask.Kind, err, want)
+				}
+				if len(m.did) > 0 || len(m.State().Requests) > 0 {
+					t.Errorf("%s: Pacemaker got %q, and the requests are %v", ask.Kind, m.did, m.State().Requests)
+				}
+			})
+		}
+	}
+}
+
+func TestSwitchoverSkipsANodeThatPacemakerRefuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newManaged(t)
+		_, err := m.doWith(func(r scheduler.Request) (whatif.Placement, error) {
+			return map[core.NodeName]whatif.Placement{"b": ban}[r.Node], nil
+		}, op.Request{Kind: core.RequestSwitchover, Service: "one"})
+		if want := []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}; err != nil || !slices.Equal(m.did, want) {
+			t.Errorf("got %q and %v, want %q", m.did, err, want)
+		}
+	})
+}
+
+func TestObstacleWithoutACauseMayBeALateAttribute(t *testing.T) {
+	for lasts, isRefused := range map[time.Duration]bool{publishEvery: false, time.Hour: true} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			_, err := newManaged(t).doWith(func(scheduler.Request) (whatif.Placement, error) {
+				if time.Since(began) < lasts {
+					return whatif.Placement{Cause: "no node"}, nil
+				}
+				return whatif.Placement{}, nil
+			}, op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c"})
+			if (err != nil) != isRefused {
+				t.Errorf("an obstacle of %s: got %v, want a refusal: %t", lasts, err, isRefused)
+			}
+		})
+	}
+}

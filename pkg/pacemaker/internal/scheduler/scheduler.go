@@ -1,0 +1,149 @@
+// Package scheduler asks Pacemaker's own scheduler what it would do. It runs crm_simulate on copies of the CIB, and so
+// contains none of Pacemaker's rules. It finds the cause of an outcome by experiment too: it removes settings from the
+// copy until the outcome changes.
+//
+//	scheduler.go  one question to the scheduler, and its outcome
+//	cause.go      the settings that prevent an outcome
+//	forecast.go   the loss of each node
+//	request.go    an operator's request
+//	check.go      whether a configuration recovers from failures
+package scheduler
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
+)
+
+// Scheduler runs Pacemaker's scheduler on copies of a CIB.
+type Scheduler struct {
+	Dir string // for the copies; empty for the default folder of temporary files
+}
+
+// maxTransitions is one more than the start of a promotable resource and of what depends on it can need.
+const maxTransitions = 5
+
+var errRestless = errors.New("its scheduler keeps starting and stopping resources: `crm_simulate -LS` shows which")
+
+// outcome is a cluster before some events, and after Pacemaker has done everything about them.
+type outcome struct {
+	cib           *cibxml.Element // before
+	before, after crm.Status
+	actions       []crm.Action
+	settled       []byte // the CIB after
+}
+
+// settle runs the scheduler until it changes nothing more.
+func (s Scheduler) settle(ctx context.Context, cib *cibxml.Element, events crm.Events) (outcome, error) {
+	file, err := s.copyOf(cib)
+	if err != nil {
+		return outcome{}, err
+	}
+	defer file.Remove()
+	o := outcome{cib: cib}
+	for round := range maxTransitions {
+		t, err := file.Simulate(ctx, events)
+		if err != nil {
+			return outcome{}, err
+		}
+		if round == 0 {
+			o.before = t.Before
+		}
+		o.after = t.After
+		o.actions = append(o.actions, t.Actions...)
+		if !slices.ContainsFunc(t.Actions, changesResource) {
+			o.settled, err = file.Read()
+			return o, err
+		}
+		events = crm.Events{} // the copy has their effect
+	}
+	return outcome{}, errRestless
+}
+
+// changesResource is false for the actions that crm_simulate may repeat forever, because it does not record their effect.
+func changesResource(a crm.Action) bool { return a.Task != "monitor" && a.Task != "cancel" }
+
+func (s Scheduler) copyOf(cib *cibxml.Element) (crm.Copy, error) {
+	text, err := cib.Text()
+	if err != nil {
+		return crm.Copy{}, err
+	}
+	return crm.NewCopy(s.Dir, text)
+}
+
+// nodeOf returns the node on which a service runs in the end, or "".
+func (o outcome) nodeOf(service core.ServiceName) core.NodeName {
+	return runsOn(o.after, o.cib.ResourceOf(cibxml.ContainerAgent, service))
+}
+
+// formerNodeOf returns the node on which a service ran before the events, or "".
+func (o outcome) formerNodeOf(service core.ServiceName) core.NodeName {
+	return runsOn(o.before, o.cib.ResourceOf(cibxml.ContainerAgent, service))
+}
+
+func runsOn(s crm.Status, resource string) core.NodeName {
+	for _, r := range s.Resources {
+		isStarted := r.Role == "Started" && !r.Failed && len(r.Nodes) == 1
+		if r.ID != resource || !isStarted {
+			continue
+		}
+		if n := s.Node(r.Nodes[0]); n != nil && n.Online && !n.Unclean {
+			return core.NodeName(n.Name)
+		}
+	}
+	return ""
+}
+
+// isDisabled reports whether an operator wants a resource of the service to be stopped.
+func (o outcome) isDisabled(service core.ServiceName) bool {
+	own := []string{o.cib.ResourceOf(cibxml.ContainerAgent, service), o.cib.ResourceOf(cibxml.VolumeAgent, service)}
+	return slices.ContainsFunc(o.before.Resources, func(r crm.Resource) bool {
+		return slices.Contains(own, r.ID) && strings.EqualFold(r.TargetRole, "Stopped")
+	})
+}
+
+// canFence reports whether Pacemaker has a usable device for a node. The scheduler does not check that, and takes every
+// fence for a success.
+func (o outcome) canFence(host string) bool {
+	if isFalse(cmp.Or(o.cib.Property("fencing-enabled"), o.cib.Property("stonith-enabled"))) {
+		return true // keepone fences the node by itself
+	}
+	isUnusable := func(device string) bool { return !o.isUsable(strings.TrimSpace(device), host) }
+	hasLevels := false
+	for level := range o.cib.All("fencing-level") {
+		if level.Attr("target") != host {
+			continue
+		}
+		hasLevels = true
+		if !slices.ContainsFunc(strings.Split(level.Attr("devices"), ","), isUnusable) {
+			return true
+		}
+	}
+	return !hasLevels && slices.ContainsFunc(o.after.Resources, func(r crm.Resource) bool { return o.isUsable(r.ID, host) })
+}
+
+// isUsable reports whether a fence device is meant for a node, and is neither disabled nor banned from all other nodes.
+func (o outcome) isUsable(device, target string) bool {
+	definition := o.cib.ByID("primitive", device)
+	if definition == nil || definition.Attr("class") != "stonith" {
+		return false
+	}
+	isSeparator := func(r rune) bool { return strings.ContainsRune(" ,;\t", r) }
+	if list := definition.Parameter("pcmk_host_list"); list != "" && !slices.Contains(strings.FieldsFunc(list, isSeparator), target) {
+		return false
+	}
+	return slices.ContainsFunc(o.after.Resources, func(r crm.Resource) bool {
+		isOnlyUnmanaged := !r.Managed && !strings.EqualFold(r.TargetRole, "Stopped") // a device need not be started to be used
+		return r.ID == device && (isOnlyUnmanaged || runsOn(o.after, device) != "")
+	})
+}
+
+func isFalse(value string) bool {
+	return slices.Contains([]string{"false", "no", "off", "n", "0"}, strings.ToLower(value))
+}
