@@ -2,11 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/corosync"
 	"github.com/keepone-ha/keepone/pkg/drive/crm"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
@@ -22,7 +25,7 @@ func pacemakerCommand(c *console.Console) *cobra.Command {
 // pacemakerFlags are the options of `keepone pacemaker setup`.
 type pacemakerFlags struct {
 	style, format, document string
-	check, remove           bool
+	check, remove, correct  bool
 	cib, corosync           string
 	options                 setup.Options
 }
@@ -34,8 +37,8 @@ func pacemakerSetupCommand(c *console.Console) *cobra.Command {
 		Short: "Print or check the configuration of Pacemaker and corosync",
 		Long: "Prints the Pacemaker configuration that matches the cluster document, by default as pcs commands. Review and run them " +
 			"yourself: the command changes nothing.\n\n" +
-			"With --check it compares the live CIB and " + corosyncConf + " with that configuration. Use the same options as for the " +
-			"setup. The exit code is 1 if there are differences.",
+			"With --check it compares the live CIB and " + corosyncConf + " with that configuration, and asks Pacemaker's scheduler " +
+			"whether it would start, monitor and recover each service. Use the same options as for the setup. The exit code is 1 if there are differences.",
 		Example: "keepone pacemaker setup > setup.sh\nkeepone pacemaker setup --check",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return pacemakerSetup(cmd.Context(), c, f) }
@@ -48,7 +51,8 @@ func pacemakerSetupCommand(c *console.Console) *cobra.Command {
 		"`program` that prints the password of a node's BMC. With it, Pacemaker fences a node directly if keepone can't")
 	flags.BoolVar(&f.check, "check", false, "compare the configuration with that of Pacemaker and corosync")
 	flags.BoolVar(&f.remove, "remove", false, "print the pcs commands that remove the setup. Services keep running")
-	flags.StringVar(&f.cib, "cib", "", "check this CIB `file` instead of the live one")
+	flags.BoolVar(&f.correct, "correct", false, "print the live resources as XML, in the order and with the names that an older setup lacks")
+	flags.StringVar(&f.cib, "cib", "", "check or correct this CIB `file` instead of the live one")
 	flags.StringVar(&f.corosync, "corosync", "", "check this `file` instead of corosync.conf")
 	completeFlag(cmd, "style", oneOf(string(setup.StylePromotable), string(setup.StyleOne)))
 	completeFlag(cmd, "format", oneOf("pcs", "xml", "corosync"))
@@ -62,6 +66,10 @@ func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) e
 		return console.WrongUsage(fmt.Errorf("unknown style %q: it must be promotable or one", f.style))
 	case f.format != "pcs" && f.format != "xml" && f.format != "corosync":
 		return console.WrongUsage(fmt.Errorf("unknown format %q: it must be pcs, xml or corosync", f.format))
+	case f.correct && (f.check || f.remove):
+		return console.WrongUsage(errors.New("--correct can't be used with --check or --remove"))
+	case f.correct && f.corosync == "":
+		return printCorrected(ctx, c, f.cib)
 	case !f.check && (f.cib != "" || f.corosync != ""):
 		return console.WrongUsage(fmt.Errorf("--cib and --corosync need --check"))
 	}
@@ -78,7 +86,7 @@ func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) e
 	expected := setup.New(spec, f.options)
 	switch {
 	case f.check:
-		return pacemakerCheck(ctx, c, expected, f)
+		return pacemakerCheck(ctx, c, spec, expected, f)
 	case f.remove:
 		c.Printf("%s", expected.Removal())
 	case f.format == "corosync":
@@ -92,15 +100,15 @@ func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) e
 }
 
 // pacemakerCheck prints every difference. If a file is named, it checks only that.
-func pacemakerCheck(ctx context.Context, c *console.Console, expected setup.Setup, f pacemakerFlags) error {
+func pacemakerCheck(ctx context.Context, c *console.Console, spec core.Spec, expected setup.Setup, f pacemakerFlags) error {
 	live := f.cib == "" && f.corosync == ""
 	var found []string
 	if live || f.cib != "" {
-		cib, err := readCIB(ctx, f.cib)
+		differences, err := cibDifferences(ctx, c, spec, expected, f.cib)
 		if err != nil {
 			return err
 		}
-		found = append(found, expected.Differs(cib)...)
+		found = append(found, differences...)
 	}
 	if live || f.corosync != "" {
 		differences, err := corosyncDifferences(ctx, expected.Corosync, f.corosync)
@@ -120,19 +128,49 @@ func pacemakerCheck(ctx context.Context, c *console.Console, expected setup.Setu
 	return console.ErrProblemsFound
 }
 
-// readCIB reads a file, or queries Pacemaker if file is empty.
-func readCIB(ctx context.Context, file string) (setup.CIB, error) {
-	var text []byte
-	var err error
-	if file != "" {
-		text, err = os.ReadFile(file)
-	} else {
-		text, err = crm.ReadCIB(ctx)
-	}
+func printCorrected(ctx context.Context, c *console.Console, file string) error {
+	cib, err := readCIB(ctx, file)
 	if err != nil {
-		return setup.CIB{}, err
+		return err
 	}
-	return setup.ParseCIB(text)
+	resources, _, err := setup.Correct(cib)
+	if err != nil {
+		return err
+	}
+	c.Printf("%s\n", resources)
+	return nil
+}
+
+// cibDifferences checks a file, or the live CIB if file is empty.
+func cibDifferences(ctx context.Context, c *console.Console, spec core.Spec, expected setup.Setup, file string) ([]string, error) {
+	text, err := readCIB(ctx, file)
+	if err != nil {
+		return nil, err
+	}
+	cib, err := setup.ParseCIB(text)
+	if err != nil {
+		return nil, err
+	}
+	_, outdated, err := setup.Correct(text)
+	if err != nil {
+		return nil, err
+	}
+	faults, err := setup.CheckRecovery(ctx, spec, text)
+	switch {
+	case errors.Is(err, crm.ErrNoSimulator):
+		c.Notice("It was not checked whether Pacemaker would recover the services, because %v.", err)
+	case err != nil:
+		faults = []string{"it is not known whether Pacemaker would recover the services: " + err.Error()}
+	}
+	return slices.Concat(expected.Differs(cib), faults, outdated), nil
+}
+
+// readCIB reads a file, or queries Pacemaker if file is empty.
+func readCIB(ctx context.Context, file string) ([]byte, error) {
+	if file == "" {
+		return crm.ReadCIB(ctx)
+	}
+	return os.ReadFile(file)
 }
 
 // corosyncDifferences checks a file. If file is empty, it checks corosync.conf and the running

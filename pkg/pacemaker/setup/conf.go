@@ -102,7 +102,38 @@ func (c Corosync) Differs(have Conf) []string {
 	if got := have.section("quorum").Values["provider"]; got != "corosync_votequorum" {
 		say("quorum provider is %q: it must be corosync_votequorum", got)
 	}
-	return append(out, c.membersDiffer(have.section("nodelist"))...)
+	return slices.Concat(out, c.membersDiffer(have.section("nodelist")), votesDiffer(have))
+}
+
+// votesDiffer names each node without which the others would have no quorum, because the votes are unequal or too many are
+// expected. It leaves the votes of a cluster with a quorum device to the status, which knows the device's algorithm.
+func votesDiffer(conf Conf) []string {
+	const enoughNodes = 3
+	nodes := conf.section("nodelist").Sections
+	quorum := conf.section("quorum")
+	if len(nodes) < enoughNodes || quorum.section("device").Name != "" {
+		return nil
+	}
+	votesOf := func(node Conf) int {
+		if votes, err := strconv.Atoi(node.Values["quorum_votes"]); err == nil {
+			return votes
+		}
+		return 1
+	}
+	total := 0
+	for _, node := range nodes {
+		total += votesOf(node)
+	}
+	configured, _ := strconv.Atoi(quorum.Values["expected_votes"])
+	expected := max(total, configured)
+	var out []string
+	for _, node := range nodes {
+		if left := total - votesOf(node); left <= expected/2 {
+			out = append(out, fmt.Sprintf("corosync.conf: without %s the other nodes have %d of %d votes, which is no quorum: remove quorum_votes and expected_votes",
+				node.Values["name"], left, expected))
+		}
+	}
+	return out
 }
 
 func (c Corosync) membersDiffer(list Conf) []string {

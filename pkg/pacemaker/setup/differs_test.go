@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -278,6 +279,24 @@ func TestParseSpan(t *testing.T) {
 	for _, text := range []string{"", "s", "-1s", "PT20S", "20 s", "99999999999s", "3parsecs"} {
 		if got, ok := parseDuration(text); ok {
 			t.Errorf("%q passed as %s", text, got)
+		}
+	}
+}
+
+func TestUnequalVotesAreADifference(t *testing.T) {
+	const nodes = "nodelist {\nnode {\nname: n1\n%s\n}\nnode {\nname: n2\n}\nnode {\nname: n3\n}\n}\nquorum {\n%s\n}\n"
+	for name, tt := range map[string]struct {
+		node, quorum string
+		want         int
+	}{
+		"equal votes":        {"quorum_votes: 1", "", 0},
+		"two votes":          {"quorum_votes: 2", "", 1},
+		"too many expected":  {"", "expected_votes: 5", 3},
+		"with quorum device": {"quorum_votes: 2", "device {\nvotes: 1\n}", 0},
+	} {
+		conf, err := ParseConf(fmt.Appendf(nil, nodes, tt.node, tt.quorum))
+		if got := votesDiffer(conf); err != nil || len(got) != tt.want {
+			t.Errorf("%s: got %q and %v, want %d differences", name, got, err, tt.want)
 		}
 	}
 }
