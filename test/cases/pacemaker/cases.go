@@ -39,6 +39,7 @@ func Cases() []lab.Case {
 	}
 	for _, style := range pcmk.Styles {
 		cases = append(cases,
+			predictionCase(style),
 			pcmk.Setup{Style: style, CIB: quickMonitors, Edit: quickStop}.Case("pcmk/ceph-away-stop-"+style, cephAwayStop),
 			pcmk.Setup{Style: style, CIB: quickController}.Case("pcmk/daemon-stopped-"+style, daemonStopped),
 			pcmk.Setup{Style: style, Row: true}.Case("pcmk/controller-stopped-"+style, controllerStopped),
