@@ -166,8 +166,7 @@ func (d *decider) hasRebooted(name NodeName, boot BootID) bool {
 
 // keepsQuorum reports whether Raft has a quorum without the node. The node keeps its vote.
 func (d *decider) keepsQuorum(target NodeName) bool {
-	live, _ := d.v.votes(append(d.votersGoingDown(target), target)...)
-	return live > len(d.v.Voters)/2
+	return d.v.KeepsQuorumWithout(append(d.votersGoingDown(target), target)...)
 }
 
 // votersGoingDown returns the nodes that were just proven off, or that an older fence than the
@@ -211,6 +210,10 @@ func QuorumRisk(s State, v View, now Time, node NodeName) string {
 			away = append(away, string(name))
 		}
 	}
+	const consequence = "If %s is rebooted or powered off in the meantime, the cluster has no quorum, and every service stops"
+	if others := len(v.Voters) - 1; len(away) == 0 && others > len(v.Voters)/2 {
+		return fmt.Sprintf("The other nodes do not reach each other. "+consequence, node)
+	}
 	if len(away) == 0 {
 		return ""
 	}
@@ -218,7 +221,5 @@ func QuorumRisk(s State, v View, now Time, node NodeName) string {
 	if len(away) > 1 {
 		verb = "are"
 	}
-	return fmt.Sprintf("%s %s unavailable. If %s is rebooted or powered off in the meantime, "+
-		"the cluster has no quorum, and every service stops",
-		strings.Join(away, ", "), verb, node)
+	return fmt.Sprintf("%s %s unavailable. "+consequence, strings.Join(away, ", "), verb, node)
 }

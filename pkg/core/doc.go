@@ -10,7 +10,7 @@
 // since it was decided. [Check] verifies the guarantees I1 to I4 a second time, for tests.
 // docs/dev/architecture.md lists the guarantees I1 to I10 that the comments cite, and defines the terms.
 //
-//	state.go, spec.go, view.go                     what is committed, configured and observed
+//	state.go, spec.go, view.go, voters.go          what is committed, configured and observed
 //	apply.go, command.go, authority.go             applying a command, and who may propose it
 //	grant.go, release.go, lost_clients.go          commands that give and end a grant
 //	fences.go, power_off.go, power_on.go           commands of a fence

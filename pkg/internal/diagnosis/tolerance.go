@@ -94,16 +94,14 @@ func (b builder) addServiceGaps(s Status, t *Tolerance) {
 		}
 		loss := whatif.Loss{Node: name, ManagerExcludes: excluded, Manager: b.facts.Forecast, Ceph: outlook.Recoveries[name]}
 		if obstacle := whatif.Survival(b.state, b.facts.View, b.facts.Now, loss); obstacle.Kind != "" {
+			if obstacle.Kind == whatif.NoQuorum && obstacle.Remedy == "" && b.lacksOnlyVotes() {
+				obstacle.Remedy = "wait until the leader has given a vote to another node. If that takes more than a minute, see `journalctl -u keeponed` there"
+			}
 			t.addGap(string(name), obstacle)
 			continue
 		}
 		loss.Unplugged = true
 		t.NeedsBMC = t.NeedsBMC || whatif.Survival(b.state, b.facts.View, b.facts.Now, loss).Kind != ""
-	}
-	for i, gap := range t.Gaps {
-		if gap.Kind == string(whatif.NoQuorum) && b.lacksOnlyVotes() {
-			t.Gaps[i].Advice = "wait until the leader has given a vote to another node. If that takes more than a minute, see `journalctl -u keeponed` there"
-		}
 	}
 	t.servicesSurvive = len(t.Gaps) == 0
 }
@@ -154,8 +152,9 @@ func (t *Tolerance) addGap(machine string, obstacle whatif.Obstacle) {
 	case whatif.NoFailover:
 		gap.Advice = "`keepone what-if --lose " + machine + "` shows the details"
 	case whatif.ByManager:
-		gap.Advice = cmp.Or(obstacle.Remedy, showScores)
+		gap.Advice = showScores
 	}
+	gap.Advice = cmp.Or(obstacle.Remedy, gap.Advice)
 	t.Gaps = append(t.Gaps, gap)
 }
 

@@ -101,3 +101,21 @@ func TestWaitingIsAdvisedOnlyIfAVoteCanBeHandedOver(t *testing.T) {
 	snapshot.Facts.View.Nodes["w"] = witness
 	expectAdvice("bring the missing nodes back")
 }
+
+// b and w have lost different links, and reach only the leader.
+func TestVotersThatDoNotReachEachOtherAreNoQuorum(t *testing.T) {
+	snapshot := reporttest.Healthy()
+	view := &snapshot.Facts.View
+	view.Self = "a"
+	view.Nodes["b"].Report.HeartbeatsFrom = []core.NodeName{"a", "b"}
+	view.Nodes["w"].Report.HeartbeatsFrom = []core.NodeName{"a", "w"}
+	gaps := NewStatus(snapshot, nil).Tolerance.Gaps
+	if len(gaps) != 1 || strings.Join(gaps[0].Machines, " ") != "a" || !strings.HasPrefix(gaps[0].Advice, "repair their links") {
+		t.Errorf("got %+v, want only the loss of a, with advice about the links", gaps)
+	}
+	for node, isRisky := range map[core.NodeName]bool{"a": true, "b": false} {
+		if risk := snapshot.Facts.QuorumRisk(snapshot.State, node); (risk != "") != isRisky {
+			t.Errorf("a reboot of %s: got %q, want a warning: %t", node, risk, isRisky)
+		}
+	}
+}

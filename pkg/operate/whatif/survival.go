@@ -11,7 +11,7 @@ import (
 type Obstacle struct {
 	Kind   ObstacleKind
 	Reason string // does not name the machine, unless it differs between machines
-	Remedy string // empty unless Pacemaker is the cause
+	Remedy string // empty if the kind says all
 }
 
 // ObstacleKind identifies an Obstacle.
@@ -35,6 +35,8 @@ func Survival(s core.State, v core.View, now core.Time, loss Loss) Obstacle {
 	w := &simulation{loss: loss, state: s, view: v}
 	halted := w.haltReason()
 	switch {
+	case w.isSplit() && !s.Maintenance.On:
+		return Obstacle{Kind: NoQuorum, Reason: halted, Remedy: "repair their links. `keepone doctor` shows which node misses which heartbeats"}
 	case halted != "" && !s.Maintenance.On:
 		return Obstacle{Kind: NoQuorum, Reason: halted}
 	case loss.Ceph.Never != "":

@@ -297,16 +297,24 @@ func (w *simulation) steps(was core.State) []Step {
 
 // haltReason returns why the cluster would do nothing, or "".
 func (w *simulation) haltReason() string {
-	live := 0
-	for _, name := range w.view.Voters {
-		if name != w.loss.Node && w.canVote(name) {
-			live++
-		}
-	}
-	if live <= len(w.view.Voters)/2 {
-		return fmt.Sprintf("no quorum: only %d of %d voters would be left; services are interrupted when their leases expire", live, len(w.view.Voters))
+	const effect = "services are interrupted when their leases expire"
+	switch left := w.votersLeft(); {
+	case len(left) <= len(w.view.Voters)/2:
+		return fmt.Sprintf("no quorum: only %d of %d voters would be left; %s", len(left), len(w.view.Voters), effect)
+	case w.isSplit():
+		return "no quorum: the other voters do not receive each other's heartbeats; " + effect
 	}
 	return ""
+}
+
+func (w *simulation) votersLeft() []core.NodeName {
+	return slices.DeleteFunc(slices.Clone(w.view.Voters), func(name core.NodeName) bool { return name == w.loss.Node || !w.canVote(name) })
+}
+
+// isSplit reports whether enough voters would be left, but none of them would reach a majority.
+func (w *simulation) isSplit() bool {
+	left, half := w.votersLeft(), len(w.view.Voters)/2
+	return len(left) > half && w.view.LargestGroup(left) <= half
 }
 
 func (w *simulation) canVote(name core.NodeName) bool {

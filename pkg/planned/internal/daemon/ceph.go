@@ -80,13 +80,7 @@ func (d *Daemon) unrecorded(ctx context.Context, before *core.State, osds []stri
 // WhyNeeded returns why Raft or Ceph needs the given nodes, or "". Nodes that are shutting down count as absent too.
 func (d *Daemon) WhyNeeded(ctx context.Context, state *core.State, view core.View, nodes []core.NodeName) string {
 	away := slices.Concat(nodes, ShuttingDown(state, d.Cluster.Now()))
-	live := 0
-	for _, voter := range view.Voters {
-		if view.CanVote(voter) && !slices.Contains(away, voter) {
-			live++
-		}
-	}
-	if live <= len(view.Voters)/2 {
+	if !view.KeepsQuorumWithout(away...) {
 		return "the other nodes would have no quorum"
 	}
 	costs := &worker.Costs{}
