@@ -51,6 +51,10 @@ type madeForecast struct {
 	expires time.Time // zero: never
 }
 
+func (m *madeForecast) hasExpired(ctx context.Context) bool {
+	return !m.expires.IsZero() && !clock.Now(ctx).Before(m.expires)
+}
+
 func newForecaster(source forecastSource, state func() core.State) *forecaster {
 	return &forecaster{source: source, state: state, wanted: make(chan struct{}, 1)}
 }
@@ -84,7 +88,7 @@ func (f *forecaster) current(ctx context.Context) *whatif.ManagerForecast {
 		f.ask()
 		return pending
 	}
-	if made.expires.IsZero() || clock.Now(ctx).Before(made.expires) {
+	if !made.hasExpired(ctx) {
 		return &made.ManagerForecast
 	}
 	f.ask()
@@ -152,5 +156,5 @@ func (f *forecaster) isCurrent(ctx context.Context, basis forecastBasis) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	made := f.newest
-	return made != nil && made.basis == basis && (made.expires.IsZero() || clock.Now(ctx).Before(made.expires))
+	return made != nil && made.basis == basis && !made.hasExpired(ctx)
 }
