@@ -25,6 +25,8 @@ const (
 	// staysDown is how long a service that was predicted to be down is watched once corosync has noticed the loss. A failover
 	// takes half of that.
 	staysDown = 12 * time.Second
+	// electionTime is how long `what-if` may refuse to predict, because a busy leader has stepped down.
+	electionTime = 10 * time.Second
 
 	savedConfiguration = pcmk.WorkFolder + "configuration.xml"
 )
@@ -100,10 +102,17 @@ func (t *trial) run(ctx context.Context) error {
 		lost = t.Others(holder)[t.rng.IntN(2)]
 	}
 	t.story = append(t.story, "loss of "+lost.Name+" with the service on "+holder.Name)
-	out, failure := holder.Exec(ctx, t.Program(), "what-if", "--lose", lost.Name, "-o", "json")
 	var prediction report.WhatIf
-	if err := json.Unmarshal([]byte(out), &prediction); err != nil {
-		return errors.Join(failure, err)
+	var failure error
+	if err := harness.Await(ctx, electionTime, "a prediction", func() error {
+		var out string
+		out, failure = holder.Exec(ctx, t.Program(), "what-if", "--lose", lost.Name, "-o", "json")
+		if err := json.Unmarshal([]byte(out), &prediction); err != nil {
+			return errors.Join(failure, err)
+		}
+		return nil
+	}); err != nil {
+		return err
 	}
 	predicted := prediction.Services[0]
 	t.Logf("combination: %s: to=%q next=%v missing=%q", strings.Join(t.story, ", "), predicted.To, predicted.Next, predicted.Missing)
