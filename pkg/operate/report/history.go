@@ -50,6 +50,9 @@ type Event struct {
 	// durations of a start, failover, switchover or outage, in seconds. Otherwise null
 	Phases *Phases `json:"phases"`
 	Drill  bool    `json:"drill"` // it is a drill, or part of one
+	// the loss happened while no leader could measure it, so "phases.total" is a lower bound. The event "blackout" contains
+	// an upper bound. Missing otherwise
+	AtLeast bool `json:"atLeast,omitempty"`
 
 	Stored core.Event `json:"-"` // for package event
 
@@ -90,9 +93,6 @@ type Phases struct {
 	Start   float64 `json:"start"`
 	Probe   float64 `json:"probe"`
 	Total   float64 `json:"total"` // of an outage: how long users waited
-	// the loss happened while no leader could measure it, so "total" is a lower bound. The event "blackout" contains an
-	// upper bound. Missing otherwise
-	AtLeast bool `json:"atLeast,omitempty"`
 }
 
 // NewHistory returns the newest events. An empty service means all services, limit 0 all events.
@@ -130,7 +130,7 @@ func (e *Event) markUnmeasured(outages outage.History) {
 	}
 	noticed := e.Stored.Wall.Add(-e.Stored.Phases.Total())
 	if o := outages.Leaderless(noticed, e.Stored.Wall); o != nil && o.Kind == outage.Blackout {
-		e.Phases.AtLeast = true
+		e.AtLeast = true
 		e.blackout = o.End.ID
 	}
 }

@@ -22,8 +22,8 @@ func TestRecoveryAfterABlackoutIsMarkedAsALowerBound(t *testing.T) {
 	}
 	for _, e := range NewHistory(events, "front", 0).Events {
 		want := e.ID == 3 || e.ID == 4
-		if e.Phases.AtLeast != want || strings.HasSuffix(e.Line(), "see event 2") != want {
-			t.Errorf("event %d: got atLeast=%t and %q, want a mark: %t", e.ID, e.Phases.AtLeast, e.Line(), want)
+		if e.AtLeast != want || strings.HasSuffix(e.Line(), "see event 2") != want {
+			t.Errorf("event %d: got atLeast=%t and %q, want a mark: %t", e.ID, e.AtLeast, e.Line(), want)
 		}
 	}
 }
