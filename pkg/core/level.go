@@ -3,6 +3,7 @@ package core
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -109,7 +110,10 @@ func CheckWithView(s State, c Command, view func() View) error {
 }
 
 func (c Leave) checkQuorum(v View) error {
-	live, all := v.votes(c.Node)
+	live, all := v.votesWithout(c.Node), len(v.Voters)
+	if slices.Contains(v.Voters, c.Node) {
+		all-- // unlike a lost node, a removed one does not count for the majority
+	}
 	switch {
 	case all == 0:
 		return fmt.Errorf("%q has the only vote: add another node first, for example a witness: %w", c.Node, ErrRefused)

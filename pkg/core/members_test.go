@@ -31,6 +31,11 @@ func TestLeaveSaysWhyTheQuorumIsAtRisk(t *testing.T) {
 		"the only voter":    expect("has the only vote", func(x *situation) { x.v.Voters = []NodeName{"a"} }),
 		"too few are left":  expect("would have no quorum", noQuorum),
 		"the leader is new": expect("the leader is new", noQuorum, newLeader),
+		"the others meet only through it": expect("would have no quorum",
+			func(x *situation) { x.v.Voters = []NodeName{"a", "b", "c"} },
+			editReport("b", func(r *Report) { r.HeartbeatsFrom = []NodeName{"a", "b"} }),
+			editReport("c", func(r *Report) { r.HeartbeatsFrom = []NodeName{"a", "c"} }),
+		),
 	})
 }
 

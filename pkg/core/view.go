@@ -1,7 +1,6 @@
 package core
 
 import (
-	"slices"
 	"time"
 )
 
@@ -47,20 +46,6 @@ func (v View) heartbeatsOf(name NodeName) HostView {
 func (v View) CanVote(name NodeName) bool {
 	n := v.Nodes[name]
 	return n.Live == LiveOnline && (name == v.Self || n.Report != nil)
-}
-
-// votes returns how many voters can vote now and how many there are, not counting the named ones.
-func (v View) votes(without ...NodeName) (live, all int) {
-	for _, name := range v.Voters {
-		if slices.Contains(without, name) {
-			continue
-		}
-		all++
-		if v.CanVote(name) {
-			live++
-		}
-	}
-	return live, all
 }
 
 // NodeView is what the leader observes of one node.

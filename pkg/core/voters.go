@@ -23,7 +23,8 @@ func (v View) LargestGroup(voters []NodeName) int {
 func (v View) hears(node, other NodeName) bool {
 	report := v.Nodes[node].Report
 	isUnknown := report == nil || len(report.HeartbeatsFrom) == 0
-	if node == other || node == v.Self || other == v.Self || isUnknown {
+	involvesLeader := node == v.Self || other == v.Self
+	if node == other || involvesLeader || isUnknown {
 		return true
 	}
 	return slices.Contains(report.HeartbeatsFrom, other)
@@ -31,6 +32,11 @@ func (v View) hears(node, other NodeName) bool {
 
 // KeepsQuorumWithout reports whether a majority of the voters could vote, and could follow one leader, without some nodes.
 func (v View) KeepsQuorumWithout(away ...NodeName) bool {
-	left := slices.DeleteFunc(slices.Clone(v.Voters), func(name NodeName) bool { return slices.Contains(away, name) || !v.CanVote(name) })
-	return v.LargestGroup(left) > len(v.Voters)/2
+	return v.votesWithout(away...) > len(v.Voters)/2
+}
+
+// votesWithout returns the most votes that a leader could get without some nodes.
+func (v View) votesWithout(away ...NodeName) int {
+	isMissing := func(name NodeName) bool { return slices.Contains(away, name) || !v.CanVote(name) }
+	return v.LargestGroup(slices.DeleteFunc(slices.Clone(v.Voters), isMissing))
 }

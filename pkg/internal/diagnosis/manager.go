@@ -13,7 +13,8 @@ const showScores = "`crm_simulate -Ls` shows Pacemaker's scores, and `keepone pa
 // findings only if those say to wait, because keepone knows more about a failure than Pacemaker.
 func (b builder) heldDownByManager(svc Service, own []Finding) (Finding, bool) {
 	needsAction := slices.ContainsFunc(own, func(f Finding) bool { return !f.Wait })
-	if b.facts.Forecast == nil || svc.State == StateRunning || svc.State == StateStopped || needsAction {
+	isAsWanted := svc.State == StateRunning || svc.State == StateStopped
+	if b.facts.Forecast == nil || isAsWanted || needsAction {
 		return Finding{}, false
 	}
 	placement := b.facts.Forecast.Now[core.ServiceName(svc.Name)]
