@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -55,15 +56,23 @@ type obstacleFinder func(context.Context, core.Spec, scheduler.Request) (whatif.
 const attributesTime = 2*publishEvery + time.Second
 
 // obstacleOf asks the scheduler about a request. If it finds no cause for an obstacle, keepone's attributes may be late, so
-// it asks again for some seconds.
+// it asks again for some seconds. If the scheduler can't be run, only a drain is refused: no other request can take down a
+// service that is meant to run.
 func (r request) obstacleOf(ctx context.Context, ask scheduler.Request) (whatif.Placement, error) {
 	if r.findObstacle == nil {
 		return whatif.Placement{}, nil
 	}
 	for began := clock.Now(ctx); ; {
 		found, err := r.findObstacle(ctx, r.Server.Cluster.State().Spec, ask)
-		if err != nil {
-			return found, api.Refuse("nothing was changed, because it is not known what Pacemaker would do: %v", err)
+		switch {
+		case ctx.Err() != nil:
+			return whatif.Placement{}, context.Cause(ctx)
+		case err != nil && ask.Kind == core.RequestDrain:
+			return whatif.Placement{}, api.Refuse("%s is not drained, because it is not known whether Pacemaker would run %s on another node: %v. "+
+				"Move it with `keepone switchover %[2]s` first", ask.Node, ask.Service, err)
+		case err != nil:
+			r.Progress.Say(fmt.Sprintf("it is not known whether Pacemaker will carry this out: %v", err))
+			return whatif.Placement{}, nil
 		}
 		isUnexplained := found.Cause != "" && found.Remedy == ""
 		if !isUnexplained || ask.Kind == core.RequestStart || clock.Since(ctx, began) >= attributesTime {

@@ -36,21 +36,44 @@ func TestRequestThatPacemakerWouldNotCarryOutChangesNothing(t *testing.T) {
 		{Kind: core.RequestRollback, Service: "one"},
 		{Kind: core.RequestDrain, Node: "a"},
 	} {
-		for want, failure := range map[string]error{ban.Remedy: nil, "no scheduler": errors.New("no scheduler")} {
-			synctest.Test(t, func(t *testing.T) {
-				m := newManaged(t)
-				if ask.Kind == core.RequestStart {
-					m.move("")
-				}
-				_, err := m.doWith(func(scheduler.Request) (whatif.Placement, error) { return ban, failure }, ask)
-				if !api.IsRefused(err) || !strings.Contains(err.Error(), want) {
-					t.Errorf("%s: got %v, want a refusal with %q", ask.Kind, err, want)
-				}
-				if len(m.did) > 0 || len(m.State().Requests) > 0 {
-					t.Errorf("%s: Pacemaker got %q, and the requests are %v", ask.Kind, m.did, m.State().Requests)
-				}
-			})
-		}
+		synctest.Test(t, func(t *testing.T) {
+			m := newManaged(t)
+			if ask.Kind == core.RequestStart {
+				m.move("")
+			}
+			_, err := m.doWith(func(scheduler.Request) (whatif.Placement, error) { return ban, nil }, ask)
+			if !api.IsRefused(err) || !strings.Contains(err.Error(), ban.Remedy) {
+				t.Errorf("%s: got %v, want a refusal with %q", ask.Kind, err, ban.Remedy)
+			}
+			if len(m.did) > 0 || len(m.State().Requests) > 0 {
+				t.Errorf("%s: Pacemaker got %q, and the requests are %v", ask.Kind, m.did, m.State().Requests)
+			}
+		})
+	}
+}
+
+func TestWithoutTheSchedulerOnlyADrainIsRefused(t *testing.T) {
+	fails := func(scheduler.Request) (whatif.Placement, error) {
+		return whatif.Placement{}, errors.New("no scheduler")
+	}
+	for _, ask := range []op.Request{
+		{Kind: core.RequestSwitchover, Service: "one"},
+		{Kind: core.RequestStop, Service: "one"},
+		{Kind: core.RequestStart, Service: "one"},
+		{Kind: core.RequestRestart, Service: "one"},
+		{Kind: core.RequestDrain, Node: "a"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newManaged(t)
+			if ask.Kind == core.RequestStart {
+				m.move("")
+			}
+			_, err := m.doWith(fails, ask)
+			isDrain := ask.Kind == core.RequestDrain
+			if api.IsRefused(err) != isDrain || (len(m.did) == 0) != isDrain {
+				t.Errorf("%s: got %v, and Pacemaker got %q", ask.Kind, err, m.did)
+			}
+		})
 	}
 }
 
