@@ -40,6 +40,9 @@ const (
 	shrinkFor  = 15 * time.Second
 )
 
+// progressEvery is the number of seeds between two lines about the progress of a long run.
+const progressEvery = 200
+
 // Seeds plays seeds and prints a summary. It shortens and prints each failure at once, while others
 // continue.
 func Seeds(o Options) Summary {
@@ -54,6 +57,9 @@ func Seeds(o Options) Summary {
 				outcome, hasPanicked := playSeed(seed)
 				mu.Lock()
 				s.add(outcome)
+				if s.Seeds%progressEvery == 0 {
+					fmt.Fprintf(o.Out, "progress: %d seeds after %s\n", s.Seeds, time.Since(began).Round(time.Second))
+				}
 				if outcome.Bad() {
 					fmt.Fprintf(o.Out, "seed %d: %v %s\n", seed, outcome.Broken, outcome.Stalled)
 				}
