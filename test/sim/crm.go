@@ -36,11 +36,15 @@ func (t tools) ReadStatus(context.Context) (crm.Status, error) {
 		s.DC = string(dc.name)
 	}
 	for _, m := range t.n.w.nodes {
-		is := t.n.pcmk.members[m.name]
+		is, isOnline := t.n.pcmk.members[m.name], slices.Contains(t.n.partners(), m)
 		s.Nodes = append(s.Nodes, crm.Node{
-			Name: string(m.name), Host: string(m.name), Standby: t.n.cib.standby[m.name],
-			Unclean: is.dirty || is.expected && !slices.Contains(t.n.partners(), m),
+			Name: string(m.name), Host: string(m.name), Standby: t.n.cib.standby[m.name], Online: isOnline,
+			Unclean: is.dirty || (is.expected && !isOnline),
 		})
+	}
+	s.Attributes = map[string]map[string]string{}
+	for name, values := range t.n.pcmk.attributeValues() {
+		s.Attributes[string(name)] = values
 	}
 	for _, id := range t.n.w.resources() {
 		s.Resources = append(s.Resources, crm.Resource{ID: id, Agent: "ocf:keepone:" + id})

@@ -52,6 +52,10 @@ func (d *daemon) serve() {
 		p.await(forever, func() bool { return d.ready })
 		d.manager.Publisher.Run(p.ctx(p.within(0)))
 	})
+	d.run(func(p *process) {
+		p.await(forever, func() bool { return d.ready })
+		d.manager.WatchIsolation(p.ctx(p.within(0)), tools{d.n})
+	})
 	d.run(func(p *process) { d.monitor.Run(p.ctx(p.within(0))) })
 }
 

@@ -274,7 +274,8 @@ func (c *pacemakerd) lead(p *process) {
 	}
 }
 
-func (c *pacemakerd) schedule() []action {
+// attributeValues returns the attributes of each node, as this node's attrd knows them.
+func (c *pacemakerd) attributeValues() map[core.NodeName]map[string]string {
 	attrs := map[core.NodeName]map[string]string{}
 	for name, set := range c.attrs {
 		attrs[name] = map[string]string{}
@@ -282,12 +283,16 @@ func (c *pacemakerd) schedule() []action {
 			attrs[name][key] = set.value(key)
 		}
 	}
+	return attrs
+}
+
+func (c *pacemakerd) schedule() []action {
 	for _, n := range c.n.w.nodes {
 		if c.members[n.name].at == nil {
 			c.members[n.name] = &member{expected: c.members[n.name].expected, dirty: c.members[n.name].dirty, at: map[string]place{}}
 		}
 	}
-	s := scheduler{w: c.n.w, conf: c.n.cib, here: c.n.partners(), quorate: c.n.quorate(), members: c.members, attrs: attrs}
+	s := scheduler{w: c.n.w, conf: c.n.cib, here: c.n.partners(), quorate: c.n.quorate(), members: c.members, attrs: c.attributeValues()}
 	acts := s.next()
 	return slices.DeleteFunc(acts, func(a action) bool { return a.verb == "" && (c.n.w.now < c.held || len(s.here) < 2 && a.node == c.n) })
 }

@@ -46,6 +46,8 @@ func (n *Node) awaitClaimed(ctx context.Context, ask pacemaker.Claim, progress f
 			return *state.Services[ask.Service].Grant, nil
 		case failure.ID > failed:
 			return core.Grant{}, api.Refuse("%s", failure.Reason) // Pacemaker decides which node is next
+		case n.isIsolated(ask.Service):
+			return core.Grant{}, api.Refuse("%s", reasonIsolated)
 		case clock.Since(ctx, progressed) >= state.Spec.Service(ask.Service).ManagedStartLimit():
 			// Pacemaker's own timeout is longer, to allow for a rollback, and Pacemaker does nothing else
 			// meanwhile.

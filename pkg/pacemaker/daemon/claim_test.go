@@ -38,7 +38,7 @@ func TestClaimLastsWhileTheVolumeIsRolledBack(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n, _ := standing(t, nil)
 			began := time.Now()
-			n.Replica = rollingBack{began: began, lasts: lasts}
+			n.Replica, n.Daemon = rollingBack{began: began, lasts: lasts}, bootedAt{boot: began}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			_, err := n.awaitClaimed(ctx, pacemaker.Claim{Service: "one"}, func(string) error { return nil })

@@ -71,7 +71,8 @@ type Node struct {
 	Verdicts  *Verdicts
 	Publisher *Publisher
 
-	hangs hangs
+	hangs     hangs
+	isolation isolation
 }
 
 // NewNode returns a node that has no claims and publishes nothing until its Publisher runs.
@@ -84,7 +85,13 @@ func NewNode(name core.NodeName, bootID core.BootID) *Node {
 
 // Eligible returns what this node may do now for each service.
 func (n *Node) Eligible() map[core.ServiceName]core.Eligibility {
-	return n.Verdicts.All(n.Daemon.Now(), n.Replica.State(), n.Name, n.BootID)
+	all := n.Verdicts.All(n.Daemon.Now(), n.Replica.State(), n.Name, n.BootID)
+	for service := range all {
+		if n.isIsolated(service) && n.isHalted(service) { // a service that runs still gets its lease, and stays
+			all[service] = core.Eligibility{Reason: reasonIsolated}
+		}
+	}
+	return all
 }
 
 // Published returns what Pacemaker must know of Eligible. It is nil if Pacemaker does not manage

@@ -54,7 +54,7 @@ func Register(d *feature.Daemon) {
 	forecasts := newForecaster(live, cluster.State)
 	d.Requests.Manager = checkedRequests(crmTools{}, live.obstacle)
 	d.Loops = append(d.Loops, monitor.Run, forecasts.run)
-	d.WhenCurrent(node.Publisher.Run)
+	d.WhenCurrent(node.Publisher.Run, func(ctx context.Context) { node.WatchIsolation(ctx, crmTools{}) })
 	d.Manager = managerOf(d, node, monitor, maintenance, forecasts)
 }
 

@@ -51,13 +51,21 @@ func (s *Verdicts) Set(now boottime.Time, v Verdict) {
 	}
 }
 
+func (s *Verdicts) isRecent(now boottime.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.isStale(now)
+}
+
+func (s *Verdicts) isStale(now boottime.Time) bool { return s.at == 0 || now.Sub(s.at) > verdictMaxAge }
+
 // All returns what this node may do now. Without a recent verdict the node keeps the services that it holds, and
 // can take no others.
 func (s *Verdicts) All(now boottime.Time, state core.State, self core.NodeName, bootID core.BootID) map[core.ServiceName]core.Eligibility {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := map[core.ServiceName]core.Eligibility{}
-	stale := s.at == 0 || now.Sub(s.at) > verdictMaxAge
+	stale := s.isStale(now)
 	for _, spec := range state.Spec.Services {
 		eligible, ok := s.newest[spec.Name]
 		g := state.Services[spec.Name].Grant

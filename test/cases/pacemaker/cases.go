@@ -55,6 +55,7 @@ func Cases() []lab.Case {
 			pcmk.Setup{Style: style}.Case("pcmk/raft-away-at-start-"+style, raftAwayAtStart),
 			pcmk.Setup{Style: style, CIB: quickMonitors}.Case("pcmk/lease-ended-"+style, leaseEnded),
 			pcmk.Setup{Style: style, CIB: quickController}.Case("pcmk/split-raft-holder-"+style, raftWithoutHolder),
+			pcmk.Setup{Style: style}.Case("pcmk/split-keepone-holder-"+style, keeponeWithoutHolder),
 			lab.Case{
 				Name: "pcmk/manager-changed-" + style, Limit: pcmk.CaseLimit, Needs: pcmk.Needs, Takes: time.Minute,
 				Run: func(ctx context.Context, t *lab.T) error { return managerChanged(ctx, t.Lab, style) },

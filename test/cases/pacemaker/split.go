@@ -3,6 +3,7 @@ package pacemaker
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/harness"
@@ -40,6 +41,37 @@ func raftWithoutHolder(ctx context.Context, m *pcmk.Managed) error {
 		}
 		return errors.Join(controllerFailed(ctx, m, n), harness.Pass(ctx, 6*time.Second), n.Heal(ctx), m.AwaitOnline(ctx, harness.FormLimit))
 	})
+}
+
+// keeponeWithoutHolder: the holder loses all of keepone's traffic, and stays in corosync. Its volume is cut off, and
+// Pacemaker first tries to restart the service there. That start must fail long before its timeout of three minutes.
+func keeponeWithoutHolder(ctx context.Context, m *pcmk.Managed) error {
+	o, err := m.Observe(ctx)
+	if err != nil {
+		return err
+	}
+	defer o.Client.Stop()
+	holder := o.Before.Node
+	return harness.InTurn(
+		func() error { return harness.AwaitMark(ctx, holder, "pausable") },
+		func() error {
+			o.Client.CutOff()
+			return errors.Join(holder.BlockTraffic(ctx, lab.HeartbeatTraffic), holder.BlockTraffic(ctx, lab.RaftTraffic))
+		},
+		func() error {
+			return harness.Await(ctx, pcmk.Bound, "the service on another node", func() error {
+				if at := inits(m); len(at) != 1 || at[0] == holder.Name {
+					return fmt.Errorf("its container runs on %v", at)
+				}
+				return nil
+			})
+		},
+		func() error { return errors.Join(holder.Heal(ctx), m.AwaitOnline(ctx, harness.FormLimit)) },
+		func() error {
+			_, err := m.MovedFrom(ctx, o)
+			return errors.Join(err, pcmk.NothingShot(m.Cluster))
+		},
+	)
 }
 
 // differentMajorities: Raft continues without the holder, and corosync without one of the others.
