@@ -194,3 +194,45 @@ func TestSetElectionTimeout(t *testing.T) {
 		mustPropose(t, c.leader(), 1)
 	})
 }
+
+// A node keeps the connections of its last term as leader. They are dead after a restart of its peers.
+func TestElectionAfterARestartOfThePeersNeedsOneRound(t *testing.T) {
+	transfer := func(t *testing.T, c *cluster, to core.NodeName) {
+		t.Helper()
+		if err := c.leader().TransferLeadership(t.Context(), to); err != nil {
+			t.Fatalf("transfer to %s: %v", to, err)
+		}
+		time.Sleep(election / 2)
+		if got := c.nodes[to].Leader(); got != to {
+			t.Fatalf("the leader is %q after a transfer to %s", got, to)
+		}
+	}
+	restart := func(c *cluster, name core.NodeName) {
+		c.start(name, c.kill(name).dir, nil)
+		time.Sleep(5 * time.Second)
+	}
+	// a has led, and follows c.
+	prepare := func(t *testing.T, c *cluster) {
+		t.Helper()
+		transfer(t, c, "b")
+		restart(c, "c")
+		transfer(t, c, "c")
+		restart(c, "b")
+	}
+	t.Run("vote", func(t *testing.T) {
+		run(t, 3, func(t *testing.T, c *cluster) {
+			prepare(t, c)
+			transfer(t, c, "a")
+		})
+	})
+	t.Run("pre-vote", func(t *testing.T) {
+		run(t, 3, func(t *testing.T, c *cluster) {
+			prepare(t, c)
+			a, b := c.nodes["a"], serverID("b", c.ids["b"].Incarnation)
+			request := raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
+			if err := a.trans.RequestPreVote(b, raft.ServerAddress(b), &request, &raft.RequestPreVoteResponse{}); err != nil {
+				t.Error(err)
+			}
+		})
+	})
+}

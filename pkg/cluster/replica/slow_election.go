@@ -38,7 +38,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	began := time.Now()
 	for {
 		sent := time.Now()
-		err := t.NetworkTransport.RequestVote(id, target, args, resp)
+		err := onLiveConnection(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 		if !hasTimedOut(sent, err) || time.Since(began) > t.campaign() {
 			return err
 		}

@@ -57,13 +57,16 @@ type transport struct {
 // enough to try another link soon.
 const rpcTimeout = 2 * time.Second
 
+// poolSize is the number of idle connections that Raft keeps for each peer.
+const poolSize = 3
+
 func newTransport(opts Options, id raft.ServerID, disk *guardedDisk, logger hclog.Logger, resumed func()) *transport {
 	s := &stream{Stream: opts.Stream, self: id}
 	return &transport{
 		disk:     disk,
 		contacts: map[raft.ServerID]contact{}, missed: map[raft.ServerID]bool{}, resumed: resumed,
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: s, ServerAddressProvider: s, Logger: logger, MaxPool: 3, Timeout: rpcTimeout,
+			Stream: s, ServerAddressProvider: s, Logger: logger, MaxPool: poolSize, Timeout: rpcTimeout,
 			MsgpackUseNewTimeFormat: true,
 			// No pipeline: it bypasses AppendEntries. After a negative response of a follower, a
 			// pipeline of hashicorp/raft may also wait for itself without end. The follower then
@@ -120,6 +123,27 @@ func (t *transport) appendPatiently(id raft.ServerID, target raft.ServerAddress,
 // hasTimedOut reports whether a request has failed after rpcTimeout.
 func hasTimedOut(sent time.Time, err error) bool { return err != nil && time.Since(sent) >= rpcTimeout }
 
+// RequestPreVote asks a peer whether it would vote for this node.
+func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest,
+	resp *raft.RequestPreVoteResponse,
+) error {
+	return onLiveConnection(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
+}
+
+// onLiveConnection repeats a request that has failed on a broken connection. A follower does not use its idle connections,
+// so it notices only in an election that a peer has restarted since. Raft sends each request of an election once, and would
+// lose a round for each such connection.
+func onLiveConnection(send func() error) error {
+	for retries := 0; ; retries++ {
+		sent := time.Now()
+		err := send()
+		mayBeBroken := err != nil && !errors.Is(err, errDial) && !hasTimedOut(sent, err)
+		if !mayBeBroken || retries == poolSize {
+			return err
+		}
+	}
+}
+
 // InstallSnapshot sends a snapshot.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
 	resp *raft.InstallSnapshotResponse, data io.Reader,
@@ -150,7 +174,10 @@ type stream struct {
 	self raft.ServerID
 }
 
-var errWrongPeer = errors.New("the connection is for or from another member")
+var (
+	errWrongPeer = errors.New("the connection is for or from another member")
+	errDial      = errors.New("connect")
+)
 
 // ServerAddr returns the ID as address, so that Dial knows which incarnation it has to reach.
 func (s *stream) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
@@ -163,7 +190,7 @@ func (s *stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 	defer cancel()
 	conn, err := s.Stream.Dial(ctx, nameOf(raft.ServerID(addr)))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
 	conn.SetDeadline(time.Now().Add(timeout))
 	if _, err := fmt.Fprintf(conn, "%s %s\n", addr, s.self); err != nil {
