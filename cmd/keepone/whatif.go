@@ -144,22 +144,30 @@ func cephSurvey(ctx context.Context, c *console.Console) ceph.Survey {
 // the leader bases its decisions.
 func leaderSnapshot(ctx context.Context, c *console.Console) (op.Snapshot, error) {
 	snapshot, err := c.Snapshot(ctx)
-	if err == nil && !snapshot.Facts.Quorum {
-		err = fmt.Errorf("%w: this command needs a leader. `keepone status` shows which nodes are unreachable", console.ErrNoQuorum)
+	if err != nil || snapshot.Facts.Quorum {
+		return snapshot, err
 	}
-	return snapshot, err
+	status := report.NewStatus(snapshot, c.Views)
+	if card, exists := status.Card(report.KindQuorum); exists && card.Wait {
+		return snapshot, errElection
+	}
+	return snapshot, fmt.Errorf("%w: this command needs a leader. `keepone status` shows which nodes are unreachable", console.ErrNoQuorum)
 }
 
-// retryUntilSettled repeats query while a new leader waits for the reports of the nodes, or Pacemaker's scheduler is running.
+var errElection = fmt.Errorf("%w: this command needs a leader, and none has been elected yet. Try again, or see `keepone status`", console.ErrNoQuorum)
+
+// retryUntilSettled repeats query during an election, while a new leader waits for the reports of the nodes, and while
+// Pacemaker's scheduler is running.
 func retryUntilSettled(ctx context.Context, query func() error) error {
 	const interval = 500 * time.Millisecond
-	for try := 1; ; try++ {
+	for began := time.Now(); ; {
 		err := query()
-		maxTries := 8 // a new leader has all reports after 2 s
+		timeout := 5 * time.Second // an election takes one, and the new leader has all reports after two more
 		if errors.Is(err, whatif.ErrManagerPending) {
-			maxTries = 40
+			timeout = 20 * time.Second
 		}
-		if !whatif.IsTemporary(err) || try >= maxTries {
+		maySettle := whatif.IsTemporary(err) || errors.Is(err, errElection)
+		if !maySettle || time.Since(began) >= timeout {
 			return err
 		}
 		select {

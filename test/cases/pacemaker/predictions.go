@@ -25,8 +25,6 @@ const (
 	// staysDown is how long a service that was predicted to be down is watched once corosync has noticed the loss. A failover
 	// takes half of that.
 	staysDown = 12 * time.Second
-	// electionTime is how long `what-if` may refuse to predict, because a busy leader has stepped down.
-	electionTime = 10 * time.Second
 
 	savedConfiguration = pcmk.WorkFolder + "configuration.xml"
 )
@@ -103,16 +101,9 @@ func (t *trial) run(ctx context.Context) error {
 	}
 	t.story = append(t.story, "loss of "+lost.Name+" with the service on "+holder.Name)
 	var prediction report.WhatIf
-	var failure error
-	if err := harness.Await(ctx, electionTime, "a prediction", func() error {
-		var out string
-		out, failure = holder.Exec(ctx, t.Program(), "what-if", "--lose", lost.Name, "-o", "json")
-		if err := json.Unmarshal([]byte(out), &prediction); err != nil {
-			return errors.Join(failure, err)
-		}
-		return nil
-	}); err != nil {
-		return err
+	out, failure := holder.Exec(ctx, t.Program(), "what-if", "--lose", lost.Name, "-o", "json")
+	if err := json.Unmarshal([]byte(out), &prediction); err != nil {
+		return errors.Join(failure, err)
 	}
 	predicted := prediction.Services[0]
 	t.Logf("combination: %s: to=%q next=%v missing=%q", strings.Join(t.story, ", "), predicted.To, predicted.Next, predicted.Missing)
