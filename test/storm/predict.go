@@ -100,7 +100,16 @@ func (s *storm) compare(ctx context.Context, f *forecast, struck time.Time) {
 	}) == nil
 	waited := s.users.LongestGap(struck).Length().Seconds()
 	f.waited = waited
-	s.tell.Say("        what-if has predicted a wait of %.1f s, and users waited for %.1f s", predicted, waited)
+	if service.Missing == "" {
+		s.tell.Say("        what-if has predicted a wait of %.1f s", predicted)
+	} else {
+		s.tell.Say("        what-if has predicted that the front-end stays down: %s", service.Missing)
+	}
+	if survives {
+		s.tell.Say("        users waited for %.1f s", waited)
+	} else {
+		s.tell.Say("        the front-end stayed down for %s", s.site.help)
+	}
 	s.count("what-if on the front-end", service.Missing == "", survives)
 	if service.Missing == "" {
 		s.count(fmt.Sprintf("what-if on the time (%.1f s, really %.1f s)", predicted, waited), true, waited <= predicted+s.site.phasesSlack.Seconds())
