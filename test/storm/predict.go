@@ -55,7 +55,16 @@ type forecast struct {
 	vms          opennebula.VMList
 
 	// waited is the users' real wait in seconds, before the repair. The return of an OSD can cause another one.
-	waited float64
+	waited     float64
+	stayedDown bool // until the repair
+}
+
+// downtime returns how long users waited because of the loss, in seconds. longest is their longest wait of the whole round.
+func (f *forecast) downtime(longest time.Duration) float64 {
+	if f.stayedDown {
+		return longest.Seconds()
+	}
+	return f.waited
 }
 
 func (s *storm) forecastLoss(ctx context.Context, f fault, lost *lab.Node) (*forecast, error) {
@@ -99,7 +108,7 @@ func (s *storm) compare(ctx context.Context, f *forecast, struck time.Time) {
 		return nil
 	}) == nil
 	waited := s.users.LongestGap(struck).Length().Seconds()
-	f.waited = waited
+	f.waited, f.stayedDown = waited, !survives
 	if service.Missing == "" {
 		s.tell.Say("        what-if has predicted a wait of %.1f s", predicted)
 	} else {

@@ -386,8 +386,8 @@ func (s *storm) after(struck, repaired time.Time, known int, said *forecast) {
 			if told := e.Phases["total"]; told > gap.Seconds()+s.site.phasesSlack.Seconds() {
 				s.unexplained = append(s.unexplained, fmt.Sprintf("the history says that the failover to epoch %d took %.1f s, its users waited for %.1f s", e.Epoch, told, gap.Seconds()))
 			}
-			if told := e.Phases["total"]; said != nil && math.Abs(told-said.waited) > s.site.accuracy.Seconds() {
-				s.unexplained = append(s.unexplained, fmt.Sprintf("the downtime before epoch %d is recorded as %.1f s, but was %.1f s", e.Epoch, told, said.waited))
+			if told := e.Phases["total"]; said != nil && math.Abs(told-said.downtime(gap)) > s.site.accuracy.Seconds() {
+				s.unexplained = append(s.unexplained, fmt.Sprintf("the downtime before epoch %d is recorded as %.1f s, but was %.1f s", e.Epoch, told, said.downtime(gap)))
 			}
 			s.tell.Say("        failover %s → %s by the proof of %s, epoch %d, %.1f s", e.From, e.To, e.Proof, e.Epoch, e.Phases["total"])
 		case "switchover":

@@ -82,6 +82,9 @@ func TestUnexplained(t *testing.T) {
 		"an epoch is missing":   {[]harness.Event{{Kind: "vacated", Epoch: 1}, {Kind: "vacated", Epoch: 2}, {Kind: "grant", Epoch: 3}}, "no grant of epoch 2"},
 		"carried by the image":  {[]harness.Event{{Kind: "vacated", Epoch: 1}, {Kind: "config", Epoch: 2}, {Kind: "grant", Epoch: 3}}, ""},
 		"carried, and no end":   {[]harness.Event{{Kind: "config", Epoch: 2}, {Kind: "grant", Epoch: 3}}, "does not say how epoch 1 ended"},
+		"stopped by a fence":    {[]harness.Event{{Kind: "fence", Epoch: 1, Proof: "storage"}, {Kind: "request", Service: "one"}, {Kind: "grant", Epoch: 2}}, ""},
+		"stopped, and no proof": {[]harness.Event{{Kind: "fence", Epoch: 1}, {Kind: "request", Service: "one"}, {Kind: "grant", Epoch: 2}}, "does not say how epoch 1 ended"},
+		"the proof is dropped":  {[]harness.Event{{Kind: "fence", Epoch: 1, Proof: "storage"}, {Kind: "grant", Epoch: 2}}, "does not say how epoch 1 ended"},
 		"not told as a whole":   {[]harness.Event{{Kind: "grant", Epoch: 2, Proof: "storage"}, {Kind: "started", Epoch: 2, From: "n1", To: "n2"}}, "as a whole"},
 	} {
 		got := strings.Join(unexplained(row.past, 1), "; ")

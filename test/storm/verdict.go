@@ -157,12 +157,19 @@ func (s *storm) judgeRecords(ctx context.Context, v *verdict) error {
 // image already had is skipped, with an event that says so.
 func unexplained(past []harness.Event, after uint64) []string {
 	grants, ended, arrived, passed := map[uint64]harness.Event{}, map[uint64]bool{}, map[uint64]harness.Event{}, map[uint64]bool{}
-	last := after
+	last, isFenced := after, false
 	for _, e := range past {
 		switch e.Kind {
 		case "grant":
 			grants[e.Epoch] = e
-			last = max(last, e.Epoch)
+			last, isFenced = max(last, e.Epoch), false
+		case "fence":
+			isForHolder := e.Epoch == last || (e.Epoch == 0 && e.Node == grants[last].To)
+			isFenced = isFenced || (isForHolder && e.Proof != "")
+		case "request":
+			if isFenced && e.Service != "" { // an operator's stop has ended with a proof, so the next grant is no failover
+				ended[last] = true
+			}
 		case "vacated":
 			ended[e.Epoch] = true
 		case "config":
