@@ -281,6 +281,8 @@ func (w *World) unsettled() string {
 				return w.standing(i)
 			}
 		}
+	case len(w.ceph.proposals) > 0: // a calm would delay their commit by its whole length
+		return "Ceph's monitors have yet to commit a change"
 	case w.busy > 0 || !s.Idle():
 		return "something is under way"
 	case s.Maintenance.On:
