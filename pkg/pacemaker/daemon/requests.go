@@ -25,6 +25,8 @@ const (
 	// moveLifetime is the lifetime of a move's constraint, in case this daemon exits before it can clear the
 	// constraint.
 	moveLifetime = 10 * time.Minute
+	// fenceTimeout races two attempts to fence a node, with the stonith-timeout of the setup.
+	fenceTimeout = 2 * time.Minute
 	// modeTimeout is how long a request for maintenance waits for Pacemaker's maintenance-mode.
 	modeTimeout = 15 * time.Second
 	modeEvery   = 500 * time.Millisecond
@@ -379,7 +381,7 @@ func (r request) maintenance(ctx context.Context) (op.Answer, error) {
 // startable returns the service's resource. It refuses the request if Pacemaker would stop the
 // service and could not start it.
 func (r request) startable(ctx context.Context) (crm.Role, error) {
-	status, err := r.crm.ReadStatus(ctx)
+	status, err := r.statusAfterFences(ctx)
 	if err != nil {
 		return crm.Role{}, err
 	}
@@ -388,6 +390,22 @@ func (r request) startable(ctx context.Context) (crm.Role, error) {
 		err = waitsForFence(status)
 	}
 	return resource, err
+}
+
+// statusAfterFences returns Pacemaker's status. For a step of an operation such as an upgrade it first waits for a pending
+// fence, because an operator can repeat a request, but a refused step would leave the operation half done.
+func (r request) statusAfterFences(ctx context.Context) (crm.Status, error) {
+	for began := clock.Now(ctx); ; {
+		status, err := r.crm.ReadStatus(ctx)
+		isFencing := err == nil && waitsForFence(status) != nil
+		if !isFencing || r.Within == "" || clock.Since(ctx, began) >= fenceTimeout {
+			return status, err
+		}
+		r.Progress.Say("waiting until Pacemaker has fenced a node")
+		if err := clock.Pause(ctx, followEvery); err != nil {
+			return status, err
+		}
+	}
 }
 
 // finish completes a request that must not stay half done. It continues if the caller disconnects or does not
