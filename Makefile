@@ -16,7 +16,7 @@ GO_TEST ?= go test
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.
 SINGLE := %/pkg/core %/test/sim %/test/scenario %/test/model %/cmd/features %/test/wording %/pkg/operate/event %/pkg/cluster/wire/format1
 # These run with and without the race detector: their tests that replay scenarios have the build tag !race.
-REPLAY := %/pkg/notify %/pkg/availability
+REPLAY := %/pkg/notify %/pkg/availability %/pkg/web/page
 NEWEST_RELEASE = $(shell awk '/^[0-9a-z]/ { commit = $$2 } END { print commit }' test/released/releases.txt)
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
 
