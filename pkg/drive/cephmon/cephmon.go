@@ -29,7 +29,10 @@ const (
 	// electionWaitTimeout is how long a short timeout stays set. If the monitors have no quorum then, they
 	// are too slow for it, and continue with their own.
 	electionWaitTimeout = 3 * time.Second
-	pollEvery           = 20 * time.Millisecond
+	// stableFor races another node that calls an election just after the first one has finished. If the winner had its own
+	// timeout again by then, the other monitor's short one would restart that election again and again.
+	stableFor = time.Second
+	pollEvery = 20 * time.Millisecond
 	// shortCommit is how long monitors collect changes of their maps before they commit them, in seconds.
 	shortCommit = 0.02
 )
@@ -99,8 +102,8 @@ func (m Monitor) ReplaceQuorum(ctx context.Context, off []netip.Addr) (bool, err
 	return true, errors.Join(err, release())
 }
 
-// elect starts an election, and waits for a quorum without the monitors at the addresses. While there is none, it doubles the
-// short timeout, up to the monitor's own.
+// elect starts an election, and waits for a stable quorum without the monitors at the addresses. While there is none, it
+// doubles the short timeout, up to the monitor's own.
 func (m Monitor) elect(ctx context.Context, off []netip.Addr, own float64) error {
 	if err := m.request(ctx, nil, "quorum enter"); err != nil {
 		return err
@@ -109,16 +112,31 @@ func (m Monitor) elect(ctx context.Context, off []netip.Addr, own float64) error
 	defer cancel()
 	timeout := shortElection
 	changed := time.Now()
+	var quorumSince time.Time // zero without a quorum
 	for {
 		select {
 		case <-ctx.Done():
+			if !quorumSince.IsZero() {
+				return nil
+			}
 			return fmt.Errorf("the monitors have no quorum within %v: %w", electionWaitTimeout, ctx.Err())
 		case <-time.After(pollEvery):
 		}
 		status, err := m.status(ctx)
-		if err == nil && status.settledWithout(off) {
-			return nil
+		if ctx.Err() != nil {
+			continue // the response says nothing
 		}
+		if err == nil && status.settledWithout(off) {
+			changed = time.Now()
+			if quorumSince.IsZero() {
+				quorumSince = changed
+			}
+			if time.Since(quorumSince) >= stableFor {
+				return nil
+			}
+			continue
+		}
+		quorumSince = time.Time{}
 		if timeout < own && time.Since(changed).Seconds() > electionRounds*timeout {
 			timeout = min(2*timeout, own)
 			changed = time.Now()

@@ -27,6 +27,7 @@ type fakeMonitor struct {
 	quorum    string
 	more      int     // further monitors
 	needs     float64 // the shortest timeout with which an election succeeds
+	again     int     // elections that another monitor calls just after one has finished
 	overrides map[string]string
 	did       []string
 }
@@ -84,6 +85,10 @@ func (f *fakeMonitor) status() string {
 	}
 	if timeout, _ := strconv.ParseFloat(f.value("mon_election_timeout"), 64); f.state == "voting" && timeout >= f.needs {
 		f.state, f.quorum = "leader", "[0,1]"
+	} else if f.state == "leader" && f.again > 0 {
+		f.again--
+		f.state, f.quorum = "voting", "[]"
+		f.did = append(f.did, "another calls")
 	}
 	status["state"], status["quorum"] = strings.Replace(f.state, "voting", "electing", 1), json.RawMessage(f.quorum)
 	monmap := status["monmap"].(map[string]any)
@@ -135,6 +140,9 @@ func TestReplaceQuorum(t *testing.T) {
 		"the lost one is in the quorum": {&fakeMonitor{state: "peon", quorum: "[0,1,2]"}, short},
 		"an election has begun":         {&fakeMonitor{state: "electing", quorum: "[]"}, short},
 		"the votes are slow":            {&fakeMonitor{state: "peon", quorum: "[0,1,2]", needs: 0.2}, []string{"set 0.1", "quorum enter", "set 0.2", "unset"}},
+		"another node calls an election late": {
+			&fakeMonitor{state: "peon", quorum: "[0,1,2]", again: 1}, []string{"set 0.1", "quorum enter", "another calls", "unset"},
+		},
 		"elections are short by themselves": {
 			&fakeMonitor{state: "leader", quorum: "[0,1,2]", overrides: map[string]string{"mon_election_timeout": "0.05"}}, own,
 		},
@@ -145,10 +153,14 @@ func TestReplaceQuorum(t *testing.T) {
 		"five that are electing": {&fakeMonitor{state: "electing", quorum: "[]", more: 2}, nil},
 		"all three of four vote": {&fakeMonitor{state: "peon", quorum: "[0,1,2,3]", more: 1}, short},
 	} {
-		elected, err := c.monitor.listen(t).ReplaceQuorum(t.Context(), off)
-		if err != nil || elected != (c.want != nil) || !slices.Equal(c.monitor.did, c.want) {
-			t.Errorf("%s: %v, %v, did %q, want %q", name, elected, err, c.monitor.did, c.want)
-		}
+		monitor := c.monitor.listen(t)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel() // each election is watched for a second
+			elected, err := monitor.ReplaceQuorum(t.Context(), off)
+			if err != nil || elected != (c.want != nil) || !slices.Equal(c.monitor.did, c.want) {
+				t.Errorf("%v, %v, did %q, want %q", elected, err, c.monitor.did, c.want)
+			}
+		})
 	}
 }
 
