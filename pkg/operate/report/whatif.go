@@ -62,7 +62,7 @@ type WhatIfService struct {
 	Affected bool    `json:"hit"` // it runs on the lost node
 	Proof    string  `json:"proof"`
 	Phases   *Phases `json:"phases"`      // seconds, or null if it would not move
-	CephWait float64 `json:"cephSeconds"` // the part of the phases in which Ceph recovers
+	CephWait float64 `json:"cephSeconds"` // the part of the phases in which Ceph recovers, or how long a service that stays waits for its disk
 	// number of past starts from which "storage", "start" and "probe" are the medians
 	PastStarts int          `json:"starts"`
 	Missing    string       `json:"missing"` // what it would wait for, or why it would stop on another node
@@ -128,7 +128,10 @@ func whatIfService(s core.State, o whatif.Outcome) WhatIfService {
 		out.From = string(g.Node)
 	}
 	if o.Held && o.Running {
-		out.Phases, out.CephWait = newEvent(core.Event{Phases: &o.Phases}).Phases, Seconds(o.CephWait)
+		out.Phases = newEvent(core.Event{Phases: &o.Phases}).Phases
+	}
+	if o.Running {
+		out.CephWait = Seconds(o.CephWait)
 	}
 	for _, name := range o.Candidates {
 		out.Next = append(out.Next, string(name))
@@ -193,6 +196,8 @@ func UnpluggedText(w io.Writer, a WhatIf, style terminal.Style) error {
 			p.Wrap("", "", fmt.Sprintf("%s would run again on %s after %s, with the proof %s.", s.Name, s.To, terminal.Duration(s.Phases.Total), s.Proof), 0)
 		case s.Affected:
 			p.Wrap("", "", fmt.Sprintf("%s would run again on %s.", s.Name, terminal.Names(s.Next, "or")), 0)
+		case s.CephWait > 0:
+			p.Wrap("", "", fmt.Sprintf("%s would wait for its disk for about %s.", s.Name, terminal.Duration(s.CephWait)), 0)
 		}
 	}
 	if !slices.ContainsFunc(a.Unplugged.Services, func(s WhatIfService) bool { return s.Affected || s.Missing != "" }) {
@@ -249,7 +254,11 @@ func printWhatIfRemarks(p *terminal.Printer, s WhatIfService, a WhatIf) {
 		p.Wrap("", "", fmt.Sprintf("Time for %s: detect %s and fence %s from the cluster document, storage %s, start %s and probe %s from %d past starts (medians).",
 			s.Name, terminal.Duration(s.Phases.Detect), terminal.Duration(s.Phases.Fence), terminal.Duration(s.Phases.Storage), terminal.Duration(s.Phases.Start), terminal.Duration(s.Phases.Probe), s.PastStarts), 0)
 	}
-	if s.CephWait > 0 {
+	switch {
+	case s.CephWait == 0:
+	case !s.Affected:
+		p.Wrap("", "", fmt.Sprintf("%s waits for its disk for about %s, because Ceph loses %s.", s.Name, terminal.Duration(s.CephWait), strings.Join(a.Ceph, ", ")), 0)
+	default:
 		p.Wrap("", "", fmt.Sprintf("Ceph needs about %s of this: it loses %s.", terminal.Duration(s.CephWait), strings.Join(a.Ceph, ", ")), 0)
 	}
 }

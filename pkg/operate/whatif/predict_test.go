@@ -291,6 +291,23 @@ func TestFencedNodeHasNoVoteEvenIfItsLastHeartbeatIsRecent(t *testing.T) {
 	}
 }
 
+func TestServiceThatStaysWaitsForCeph(t *testing.T) {
+	for loss, want := range map[string]time.Duration{
+		"lose c":                       0,
+		"lose c\nconverged":            6 * time.Second,  // after the BMC's proof
+		"lose c\nconverged\nunplugged": 16 * time.Second, // after the read leases
+	} {
+		s, v, q := cluster(t, "nodes a b c\nleads b\nholds front a\n"+loss)
+		got, err := Predict(s, v, s.Now, q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if o := got.Services[0]; !o.Running || o.CephWait.Round(time.Second) != want {
+			t.Errorf("%q: running is %t, and it waits for %s, want %s", loss, o.Running, o.CephWait, want)
+		}
+	}
+}
+
 func TestMedian(t *testing.T) {
 	for _, row := range []struct {
 		all  []time.Duration

@@ -258,6 +258,19 @@ func (w *simulation) updateCeph() {
 	}
 }
 
+// cephOutageTime returns how long after the loss Ceph responds again, or 0 if it never does. The simulation may have ended
+// before that, because keepone had nothing left to do.
+func (w *simulation) cephOutageTime() time.Duration {
+	if w.loss.Ceph.Never != "" || w.loss.Ceph.Alone == 0 {
+		return 0
+	}
+	later := *w
+	for later.updateCeph(); !later.ceph.over; later.updateCeph() {
+		later.now = later.now.Add(w.tick)
+	}
+	return later.ceph.overAt.Sub(w.started)
+}
+
 // waitsForCeph reports whether a service has to wait for Ceph now.
 func (w *simulation) waitsForCeph(name core.ServiceName) bool {
 	if _, waits := w.ceph.waiting[name]; !waits && !w.ceph.over {

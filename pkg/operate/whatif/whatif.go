@@ -52,7 +52,7 @@ type Outcome struct {
 	Running bool // it responds on Holder
 	Proof   core.ProofKind
 	Phases  core.Phases // phases of the failover
-	// CephWait is the part of the failover in which Ceph does not respond yet.
+	// CephWait is the part of the failover in which Ceph does not respond yet. A service that stays waits that long for its disk.
 	CephWait   time.Duration
 	PastStarts int    // number of past starts in the medians for storage, start and probe
 	Missing    string // what it would still wait for; for a service on another node why it would stop there
@@ -149,6 +149,9 @@ func predictForHost(s core.State, v core.View, now core.Time, loss Loss) Predict
 		}
 		o.Candidates, _ = core.Candidates(s, v, w.started, name, o.Holder)
 		o.endUnlessEmpty(w.endReason(""))
+		if o.Running {
+			o.CephWait = loss.Ceph.Alone // keepone tells Ceph only about nodes
+		}
 		a.Services = append(a.Services, o)
 	}
 	return a
@@ -216,6 +219,9 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 	}
 	o.endUnlessEmpty(w.endReason(a.Halted))
 	w.applyManager(&o)
+	if !o.Held && o.Running {
+		o.CephWait = w.cephOutageTime()
+	}
 	return o
 }
 

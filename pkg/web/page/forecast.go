@@ -109,6 +109,8 @@ func (v View) addServiceOutcomes(o *outcome, services []report.WhatIfService, no
 		case s.Affected:
 			move = append(move, object)
 			o.Lines = append(o.Lines, label{subject + " " + moveText(s) + ".", urgencyNone})
+		case s.CephWait > 0:
+			o.Lines = append(o.Lines, label{subject + " waits for Ceph for about " + terminal.Duration(s.CephWait) + ".", urgencyNone})
 		}
 	}
 	o.staysDown, o.moves = oneOrCount(stay), oneOrCount(move)
