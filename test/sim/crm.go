@@ -36,10 +36,9 @@ func (t tools) ReadStatus(context.Context) (crm.Status, error) {
 		s.DC = string(dc.name)
 	}
 	for _, m := range t.n.w.nodes {
-		is, isOnline := t.n.pcmk.members[m.name], slices.Contains(t.n.partners(), m)
 		s.Nodes = append(s.Nodes, crm.Node{
-			Name: string(m.name), Host: string(m.name), Standby: t.n.cib.standby[m.name], Online: isOnline,
-			Unclean: is.dirty || (is.expected && !isOnline),
+			Name: string(m.name), Host: string(m.name), Standby: t.n.cib.standby[m.name],
+			Online: slices.Contains(t.n.partners(), m), Unclean: t.n.pcmk.isUnclean(m),
 		})
 	}
 	s.Attributes = map[string]map[string]string{}

@@ -125,6 +125,12 @@ func (n *node) gone(target *node) {
 	}
 }
 
+// isUnclean reports whether a node has to be fenced, as far as this one knows.
+func (c *pacemakerd) isUnclean(n *node) bool {
+	m := c.members[n.name]
+	return m.dirty || (m.expected && !slices.Contains(c.n.partners(), n))
+}
+
 // idle reports whether nothing runs here.
 func (c *pacemakerd) idle() bool {
 	for _, p := range c.history {

@@ -110,6 +110,8 @@ func (w *World) obstacle(i int) string {
 		return excuseMayBeBooting
 	case w.managed() && slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.power && w.isDistrusted(n) }):
 		return excuseDistrustedDevice
+	case w.managed() && slices.ContainsFunc(w.nodes, w.blocksPacemaker):
+		return excuseUnfenceable
 	}
 	led := false
 	for _, l := range w.raft.voters { // any of them may lead
@@ -128,6 +130,17 @@ func (w *World) obstacle(i int) string {
 		return excuseNoQuorum
 	}
 	return ""
+}
+
+// blocksPacemaker reports whether Pacemaker has lost a node that nothing can fence. It starts nothing then, unless the cluster
+// document lets it accept a storage proof.
+func (w *World) blocksPacemaker(lost *node) bool {
+	spec := w.raft.newest().Spec
+	acceptsStorageProof := spec.ClientScope && spec.ServiceRefusingClientScope() == ""
+	if acceptsStorageProof || w.devicesWork(lost) {
+		return false
+	}
+	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.alive() && n.pcmk != nil && n.quorate() && n.pcmk.isUnclean(lost) })
 }
 
 // awaitsRepair reports whether keepone may still wait for an operator, or after several starts that have timed out.
