@@ -29,7 +29,7 @@ func (c vmCase) onLiveHost() []Finding {
 		began = retried
 	}
 	f := c.host.f
-	hasLostDriver := began.Before(f.Started) // drivers stop with the front-end
+	hasLostDriver := vmstate.IsBefore(began, f.Started) // drivers stop with the front-end
 	takesTooLong := c.state.Phase == vmstate.Booting && f.Wall.Sub(began) >= vmstate.LongestBoot
 	switch {
 	case !hasLostDriver && !takesTooLong:
@@ -104,7 +104,7 @@ func (c vmCase) repeatStart() []Finding {
 	if next == OrderFailure {
 		return c.order(next, "its start was interrupted by the restart of the front-end. This is the first step")
 	}
-	if vmstate.Began(c.details).Before(c.host.f.Started) {
+	if vmstate.IsBefore(vmstate.Began(c.details), c.host.f.Started) {
 		return c.orderUnlessElsewhere(next, "its deployment was interrupted by the restart of the front-end")
 	}
 	return c.orderUnlessElsewhere(next, "it has been starting for longer than a hypervisor needs")

@@ -214,6 +214,21 @@ func TestAcceptedMigrationGetsTimeToBegin(t *testing.T) {
 	})
 }
 
+// I3: its driver may still be logging in to the dead host, and would deploy the VM when that host is back.
+func TestStartInTheFirstSecondOfAFrontEndHasADriver(t *testing.T) {
+	frontEndAfter := func(d time.Duration) situation {
+		return func(s *inventory, _ *vmRecord) {
+			second := s.now.Truncate(time.Second)
+			s.change(0, func(details *oned.Details) { details.Placements[0].Run = second })
+			s.started = second.Add(d)
+		}
+	}
+	checkDecisions(t, map[string]decisionCase{
+		"the same second": {"BOOT", on(n1), given(frontEndAfter(100 * time.Millisecond)), decision{moves: true, hangs: true}},
+		"the next second": {"BOOT", on(n1), given(frontEndAfter(time.Second)), decision{moves: true, hangs: true, command: vmstate.Succeed}},
+	})
+}
+
 func TestVMThatCannotMoveKeepsItsState(t *testing.T) {
 	want := waitFor(opennebula.ForHost, "PCI device")
 	pci := withDetails(func(d *oned.Details) { d.Needs.PCI = true })

@@ -336,7 +336,7 @@ func (c vmCase) driverHasStopped() bool {
 		return inState > untimedBoot && !c.own.isOff()
 	}
 	began := vmstate.Began(c.details)
-	return !began.IsZero() && began.Before(c.started) // drivers stop with the front-end
+	return !began.IsZero() && vmstate.IsBefore(began, c.started) // drivers stop with the front-end
 }
 
 // hasOutlastedBoot reports whether the VM's start began before the boot of its host, and has had the time to continue
@@ -409,7 +409,7 @@ func (c vmCase) waitAfterFailedStarts() decision {
 // in UNKNOWN, but on its new host.
 func (c vmCase) isAboutToMoveHere() bool {
 	last := c.details.Last()
-	acceptedByThisRun := c.record.started || !last.Start.Before(c.started)
+	acceptedByThisRun := c.record.started || !vmstate.IsBefore(last.Start, c.started)
 	isRecent := c.now.Sub(c.record.since) < moveLag
 	hasNotStarted := c.state.Phase == vmstate.Unknown && last.Run.IsZero()
 	return hasNotStarted && acceptedByThisRun && isRecent

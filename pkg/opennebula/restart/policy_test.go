@@ -402,7 +402,7 @@ func TestDecisionsThatDependOnTime(t *testing.T) {
 			s.Details[0].Placements[0].Run, r.since = time.Time{}, s.now.Add(-moveLag)
 		}, vmstate.Resume},
 		"it was accepted by an earlier front-end": {"UNKNOWN", 1, func(s *inventory, _ *vmRecord) {
-			s.Details[0].Placements[0].Run, s.started = time.Time{}, s.now.Add(1)
+			s.Details[0].Placements[0].Run, s.started = time.Time{}, s.now.Add(time.Second)
 		}, vmstate.Resume},
 	} {
 		s := newSurvey()

@@ -114,7 +114,7 @@ func (c vmCase) isConfirmedRunning() bool {
 // staysOnSourceSince returns since when a VM has run only on the source of a live migration that has lost its driver with the
 // front-end. It returns the zero time for any other VM.
 func (c vmCase) staysOnSourceSince() time.Time {
-	hasLostDriver := c.state.Name == "MIGRATE" && vmstate.Began(c.details).Before(c.started)
+	hasLostDriver := c.state.Name == "MIGRATE" && vmstate.IsBefore(vmstate.Began(c.details), c.started)
 	if !hasLostDriver {
 		return time.Time{}
 	}
@@ -244,7 +244,7 @@ func (c vmCase) mayHaveDriver() bool {
 	// The driver of a migration works on the source.
 	source := c.host(vmstate.Previous(c.details).HostID)
 	isSourceLost := c.state.Phase == vmstate.Migrating && source.machine.Down != 0 && c.wall(source.machine.Down).After(began)
-	return !began.Before(c.started) && !isSourceLost
+	return !vmstate.IsBefore(began, c.started) && !isSourceLost
 }
 
 // startWithoutLibvirt returns the decision for a host with another hypervisor, such as LXC. Only OpenNebula knows what

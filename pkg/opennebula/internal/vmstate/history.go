@@ -45,6 +45,10 @@ func Began(d oned.Details) time.Time {
 	return time.Time{}
 }
 
+// IsBefore reports whether a time that OpenNebula has recorded is certainly before t. OpenNebula drops the fraction of a second,
+// so an operation that began just after the front-end's start would otherwise count as one without a driver (I3).
+func IsBefore(recorded, t time.Time) bool { return recorded.Before(t.Truncate(time.Second)) }
+
 // HasEverRun reports whether OpenNebula has ever begun to start the VM.
 func HasEverRun(d oned.Details) bool {
 	return slices.ContainsFunc(d.Placements, func(p oned.Placement) bool { return !p.Run.IsZero() })
