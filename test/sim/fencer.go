@@ -21,6 +21,7 @@ func (d *daemon) newExecutor() *fence.Executor {
 		Costs:   func(context.Context, core.NodeName) string { return "" },
 		PowerOn: d.devices.power.OnLater,
 		Log:     slog.New(traceHandler{d.n}),
+		Current: d.current,
 	})
 }
 

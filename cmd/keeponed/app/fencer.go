@@ -16,6 +16,7 @@ import (
 func (a *App) newExecutor() *fence.Executor {
 	return fence.NewExecutor(fence.ExecutorConfig{
 		Self: a.file.Name, Replica: a.replica, BMCs: a.bmcs, Storage: a.checks.ceph, Costs: a.costs, PowerOn: a.power.OnLater, Log: a.log,
+		Current: a.current,
 	})
 }
 

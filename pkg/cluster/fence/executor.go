@@ -47,6 +47,8 @@ type ExecutorConfig struct {
 	// PowerOn switches a node on in the background. It returns false if it can't now.
 	PowerOn func(node core.NodeName) bool
 	Log     *slog.Logger
+	// Current is closed once State has everything that was committed before this daemon started. nil: it always has.
+	Current <-chan struct{}
 }
 
 // Executor carries out the fences that the leader orders from this node, each attempt once. The
@@ -66,6 +68,7 @@ func NewExecutor(cfg ExecutorConfig) *Executor {
 // Run follows the committed orders until ctx is done.
 func (x *Executor) Run(ctx context.Context) {
 	defer x.attempts.Wait()
+	x.awaitCurrent(ctx)
 	for ctx.Err() == nil {
 		state, changed := x.cfg.Replica.Watch()
 		x.cfg.BMCs.Update(state.Spec.Machines())
@@ -78,6 +81,19 @@ func (x *Executor) Run(ctx context.Context) {
 			}
 		}
 		_, _ = clock.Wait(ctx, clock.Ever, changed)
+	}
+}
+
+// awaitCurrent waits until State is up to date. The stored one may contain an order that was finished just before this node
+// lost power, and its target may run again by now. The devices are needed meanwhile, to power nodes on without a quorum.
+func (x *Executor) awaitCurrent(ctx context.Context) {
+	for x.cfg.Current != nil && ctx.Err() == nil {
+		state, changed := x.cfg.Replica.Watch()
+		x.cfg.BMCs.Update(state.Spec.Machines())
+		const isCurrent = 0
+		if which, _ := clock.Wait(ctx, clock.Ever, x.cfg.Current, changed); which == isCurrent {
+			return
+		}
 	}
 }
 

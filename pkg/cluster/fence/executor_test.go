@@ -130,6 +130,32 @@ func TestAttemptEndsWithItsOrder(t *testing.T) {
 	})
 }
 
+// The stored State of a node that has rebooted may contain an order that was finished long ago.
+func TestOrderCountsOnlyOnceStateIsCurrent(t *testing.T) {
+	for isStillOpen, want := range map[bool]int{true: 1, false: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			c, order := newCluster(t)
+			current := make(chan struct{})
+			x := c.executor()
+			x.cfg.Current = current
+			go x.Run(t.Context())
+			synctest.Wait()
+			if !isStillOpen {
+				if _, err := c.Propose(t.Context(), core.CloseFence{Fence: order.ID}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			close(current)
+			synctest.Wait()
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if c.asked != want {
+				t.Errorf("the order is open: %t, and the BMC was queried %d times", isStillOpen, c.asked)
+			}
+		})
+	}
+}
+
 func TestEndOfAnAttemptIsReportedWhenTheQuorumIsBack(t *testing.T) {
 	for outage, want := range map[time.Duration]core.FenceState{30 * time.Second: core.FenceFailed, time.Hour: core.FenceRequested} {
 		synctest.Test(t, func(t *testing.T) {
