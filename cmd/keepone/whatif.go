@@ -162,7 +162,7 @@ func retryUntilSettled(ctx context.Context, query func() error) error {
 	const interval = 500 * time.Millisecond
 	for began := time.Now(); ; {
 		err := query()
-		timeout := 5 * time.Second // an election takes one, and the new leader has all reports after two more
+		timeout := 5 * time.Second // an election takes about 1 s, and the new leader has all reports 2 s later
 		if errors.Is(err, whatif.ErrManagerPending) {
 			timeout = 20 * time.Second
 		}
