@@ -66,7 +66,7 @@ func (u *Users) run(ctx context.Context, client int) {
 		case <-time.After(userPace/2 + rand.N(userPace)):
 		}
 		if conn == nil {
-			conn = dialRecords(ctx, u.addr, callBound)
+			conn = dialPatiently(ctx, u.addr)
 		}
 		if conn == nil {
 			continue // nothing was sent
