@@ -234,6 +234,7 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 		return opennebula.GuestsMoved{}, api.Refuse("%s is not online, or OpenNebula does not reach it, so its virtual machines can't be migrated. If it is lost: `keepone fence %[1]s`", order.Node)
 	}
 	e.evacuationRecord = s.evacuations.take(key, clock.Now(ctx))
+	e.isOfPlan = s.hasPlan(new(s.Cluster.State()))
 	defer func() { s.evacuations.keep(key, e.evacuationRecord, clock.Now(ctx)) }()
 	if err := e.disable(ctx); err != nil {
 		return opennebula.GuestsMoved{}, err

@@ -34,6 +34,7 @@ type evacuationRecord struct {
 	// a user removes it. Each new message differs, because it begins with its time.
 	oldMessage map[int]string
 	paused     time.Time // when its last request finished
+	isOfPlan   bool      // that request was made during a roll or a power plan
 }
 
 type evacuationKey struct {
@@ -48,14 +49,15 @@ type evacuationRecords struct {
 	running map[evacuationKey]int // number of requests
 }
 
-// idleFor returns the time since the last request for an evacuation has finished, or 0 during one.
+// idleFor returns the time since the last request for an evacuation has finished, or 0 during one. The finished requests
+// of a plan don't count, because the plan itself shows for how long it needs the node empty.
 func (r *evacuationRecords) idleFor(key evacuationKey, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
 	case r.running[key] > 0:
 		return 0
-	case r.paused[key] == nil:
+	case r.paused[key] == nil, r.paused[key].isOfPlan:
 		return clock.Ever
 	}
 	return now.Sub(r.paused[key].paused)

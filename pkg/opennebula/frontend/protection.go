@@ -54,8 +54,7 @@ func (s *Server) registerProtection(d *feature.Daemon) {
 // ReadProtection takes one reading of a front-end on this node, for a given state of Ceph.
 func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, found op.Ceph) (opennebula.ProtectionReport, error) {
 	surveyCeph := func(context.Context) (op.Ceph, error) { return found, nil }
-	hasPlan := func(state *core.State) bool { return s.HasPlan != nil && s.HasPlan(state) }
-	return s.newProtectionServer(surveyCeph, hasPlan).monitor.Report(ctx, service)
+	return s.newProtectionServer(surveyCeph, s.hasPlan).monitor.Report(ctx, service)
 }
 
 func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {

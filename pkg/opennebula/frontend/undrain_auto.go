@@ -51,7 +51,7 @@ func (s *Server) keepHostsEnabled(ctx context.Context) {
 // nodesInUse returns the nodes whose hosts nothing keeps disabled on purpose. It returns none unless this node may change
 // the front-end now.
 func (s *Server) nodesInUse(ctx context.Context, state *core.State, service core.ServiceName) []core.NodeName {
-	isPlanned := state.Maintenance.On || (s.HasPlan != nil && s.HasPlan(state))
+	isPlanned := state.Maintenance.On || s.hasPlan(state)
 	if s.runningFrontEnds()[service] != s.Node || isPlanned || state.Services[service].TurnedBack.Pending() {
 		return nil
 	}
@@ -62,6 +62,8 @@ func (s *Server) nodesInUse(ctx context.Context, state *core.State, service core
 		return node.Standby || isLost || s.isBeingEvacuated(ctx, state, evacuationKey{service, name})
 	})
 }
+
+func (s *Server) hasPlan(state *core.State) bool { return s.HasPlan != nil && s.HasPlan(state) }
 
 // isBeingEvacuated reports whether VMs were recently migrated from a node, and no undrain has followed. That migration
 // precedes the drain.

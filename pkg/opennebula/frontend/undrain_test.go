@@ -221,3 +221,23 @@ func TestUndrainLeavesAHostThatWasEnabledDuringItsWait(t *testing.T) {
 		}
 	})
 }
+
+// The front-end is stopped when the migration is given up, so no undrain reaches it.
+func TestHostIsEnabledAfterAnAbandonedMigration(t *testing.T) {
+	for _, byPlan := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMonitored(t)
+			m.HasPlan = func(*core.State) bool { return byPlan }
+			drainFor(t, m.Server, time.Minute)
+			m.HasPlan = nil
+			m.keepHostsEnabled(within(t, time.Minute))
+			if got := m.cloud.taken(); slices.Contains(got, setEnabled) != byPlan {
+				t.Errorf("by a plan: %t, did %q", byPlan, got)
+			}
+			m.keepHostsEnabled(within(t, abandonedAfter))
+			if state := m.cloud.hosts[2].state; state != oned.HostMonitored {
+				t.Errorf("by a plan: %t, the host stays %s", byPlan, state)
+			}
+		})
+	}
+}
