@@ -38,6 +38,21 @@ func Patience(s *State, v View, now Time, i Intervention) Verdict {
 	return gate{&decider{s: *s, v: v, now: max(now, s.Now)}, i}.longestWait()
 }
 
+// PatienceOfAnyLeader is Patience for a prediction, which can't know who will lead after the loss. A node that was unreachable
+// has seen that as a loss of the quorum, and so would wait longer than this leader.
+func PatienceOfAnyLeader(s *State, v View, now Time, i Intervention) Verdict {
+	longest := Patience(s, v, now, i)
+	for _, gap := range v.Gaps {
+		until := max(now, s.Now).Add(NetworkEventWait - gap.EndedAgo)
+		mayLead := gap.Machine != i.Machine && slices.Contains(v.Voters, gap.Machine)
+		if mayLead && until > longest.Until {
+			reason := fmt.Sprintf("%s was unreachable a short time ago, and a network fault gets up to %s", gap.Machine, formatWait(NetworkEventWait))
+			longest = Verdict{Rule: RuleLostQuorum, Reason: reason, Until: until}
+		}
+	}
+	return longest
+}
+
 // longestWait returns the verdict of the rules in waits.
 func (g gate) longestWait() Verdict {
 	if g.Kind == StorageFenceForVMs && g.isFenceDemanded() {

@@ -82,3 +82,12 @@ func TestStatusSaysUntilWhenItWaits(t *testing.T) {
 		}
 	}
 }
+
+// n3 has heard nobody while its port was blocked. It then leads, and so gives the unplugged node five minutes.
+func TestPredictedWaitHoldsForTheNextLeader(t *testing.T) {
+	p := play(t, "guests 2\nprefer one n2\nat 20s unreachable n3 for 20s\nat 50s predicted-pull-plug n1\nrun 400s")
+	p.wantEvent("guests", "most nodes were unreachable")
+	if p.predictions.Made == 0 {
+		t.Error("nothing was predicted")
+	}
+}

@@ -92,7 +92,7 @@ func IfSilent(snapshot op.Snapshot, machine core.NodeName) *Verdict {
 		return nil
 	}
 	now := max(snapshot.Facts.Now, s.Now)
-	return newVerdict(core.Patience(s, snapshot.Facts.View, now, core.Intervention{Kind: core.PowerOffForVMs, Machine: machine}), now)
+	return newVerdict(core.PatienceOfAnyLeader(s, snapshot.Facts.View, now, core.Intervention{Kind: core.PowerOffForVMs, Machine: machine}), now)
 }
 
 // WithVerdict adds to the finding about a silent machine why keepone leaves the machine alone, until when, and how to skip
