@@ -331,6 +331,7 @@ func (d *daemon) says() core.Report {
 	}
 	r.BMCs, r.BMCIdentities = d.devices.checks.Problems(d.state().Spec.Machines()), d.devices.reader.Identities()
 	r.SeenOn = d.devices.reader.SeenOnAt(d.clusterNow(), d.n.read())
+	r.SeenOff = d.devices.reader.SeenOffAt(d.clusterNow(), d.n.read())
 	if d.manager != nil {
 		r.Claims = d.manager.Claims.All()
 	}

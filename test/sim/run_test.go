@@ -122,7 +122,7 @@ func TestManual(t *testing.T) {
 
 // mixedSeed has VMs, plans and levels of fence devices, and lunSeed has LUNs.
 const (
-	mixedSeed = 358
+	mixedSeed = 850
 	lunSeed   = 7
 )
 

@@ -27,7 +27,7 @@ type identityCheck struct {
 	comparedLive bool          // the BMC was compared with the machine while its heartbeats arrived
 	distrust     error         // why its readings are not trusted; nil if they are
 	seenOn       boottime.Time // when the BMC of a machine without heartbeats last reported on; zero: never
-	seenOff      boottime.Time // the same for off, only for a standalone host
+	seenOff      boottime.Time // the same for off
 }
 
 const (
@@ -44,7 +44,7 @@ func checkIdentity(ctx context.Context, node core.NodeName, entry bmcEntry, repo
 		if showsOn(report.Power) {
 			entry.check.seenOn = report.Power.At
 		}
-		if entry.host && report.Power.State == ipmi.Off {
+		if report.Power.State == ipmi.Off {
 			entry.check.seenOff = report.Power.At
 		}
 		if entry.host && !entry.check.comparedLive { // I3: a host's silence does not clear a doubt
@@ -205,7 +205,7 @@ func (r *Reader) SeenOnAt(now core.Time, bootNow boottime.Time) map[core.NodeNam
 	return all
 }
 
-// SeenOffAt is SeenOnAt for the hosts whose BMCs reported off at a check. A BMC that is not trusted is left out.
+// SeenOffAt is SeenOnAt for the machines whose BMCs reported off at a check. A BMC that is not trusted is left out.
 func (r *Reader) SeenOffAt(now core.Time, bootNow boottime.Time) map[core.NodeName]core.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -70,7 +70,7 @@ func TestWhatACheckOfASilentMachineLearns(t *testing.T) {
 		known, seenOn, seenOff bool
 	}{
 		"a node that is on":  {state: ipmi.On, seenOn: true},
-		"a node that is off": {state: ipmi.Off},
+		"a node that is off": {state: ipmi.Off, seenOff: true},
 		"a dying node":       {dying: true, state: ipmi.Off},
 		"a host that is on":  {isHost: true, state: ipmi.On, known: true, seenOn: true},
 		"a host that is off": {isHost: true, state: ipmi.Off, known: true, seenOff: true},

@@ -43,3 +43,20 @@ func TestHostWaitsForItsPowerOn(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAdviceFollowsTheNewestReadingOfTheBMC(t *testing.T) {
+	const readOn = 2
+	for readOff, want := range map[core.Time]string{readOn - 1: "b was powered on again", readOn + 1: "`keepone power on b`"} {
+		s := reporttest.Healthy()
+		s.State.Spec.Node("b").BMC = &core.BMCSpec{}
+		s.State.Nodes["b"] = core.Node{Name: "b", BootID: "boot/b", State: core.NodeFenced}
+		proofs := []core.Proof{{Kind: core.ProofBMCOff, BootID: "boot/b"}}
+		s.State.Fences = []core.Fence{{ID: 1, Node: "b", BootID: "boot/b", State: core.FenceConfirmed, Proofs: proofs}}
+		s.Facts.View.Nodes["b"] = core.NodeView{Live: core.LiveDown, Silent: time.Hour}
+		s.Facts.View.Nodes["a"].Report.SeenOn = map[core.NodeName]core.Time{"b": readOn}
+		s.Facts.View.Nodes["a"].Report.SeenOff = map[core.NodeName]core.Time{"b": readOff}
+		if got := summary(s); !strings.Contains(got, want) {
+			t.Errorf("%q is missing:\n%s", want, got)
+		}
+	}
+}
