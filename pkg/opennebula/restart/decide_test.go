@@ -176,9 +176,12 @@ func TestStartIsRepeatedOnlyOnceItsDriverHasStopped(t *testing.T) {
 	}
 	commanded := func(s *inventory, r *vmRecord) { r.commandAt = s.now.Add(2 * time.Second) }
 	loginsEnded := func(s *inventory, _ *vmRecord) { s.hosts[n2].loginsEndedAt = s.now }
+	sameSecond := func(s *inventory, _ *vmRecord) { s.started = s.now.Add(time.Second / 2) }
 	rebooted, connected := bootOf(n2, time.Second), later(connectTime+2*time.Second)
 	checkDecisions(t, map[string]decisionCase{
 		"no boot takes that long":         {"BOOT", on(n2), given(later(vmstate.LongestBoot + 1)), retry},
+		"either run may have begun it":    {"BOOT", on(n2), given(sameSecond, later(untimedBoot)), waits},
+		"neither run has finished it":     {"BOOT", on(n2), given(sameSecond, later(untimedBoot+1)), retry},
 		"its host has rebooted":           {"BOOT", on(n2), given(rebooted, connected), retry},
 		"ssh may still connect":           {"BOOT", on(n2), given(rebooted, later(connectTime)), waits},
 		"its connection was closed":       {"BOOT", on(n2), given(rebooted, loginsEnded, later(untimedBoot+2*time.Second)), retry},

@@ -332,10 +332,12 @@ func (c vmCase) driverHasStopped() bool {
 		return c.now.Sub(c.record.commandAt) > untimedBoot
 	case c.record.started:
 		return false
-	case c.state.Name == "BOOT_UNKNOWN":
-		return inState > untimedBoot && !c.own.isOff()
 	}
 	began := vmstate.Began(c.details)
+	isInSecondOfStart := began.Before(c.started) && !vmstate.IsBefore(began, c.started)
+	if c.state.Name == "BOOT_UNKNOWN" || isInSecondOfStart { // either run of the front-end may have begun it
+		return inState > untimedBoot && !c.own.isOff()
+	}
 	return !began.IsZero() && vmstate.IsBefore(began, c.started) // drivers stop with the front-end
 }
 
