@@ -225,9 +225,10 @@ func (c vmCase) waitForOperation() decision {
 // mayStillShutDown reports whether the VM's process may be the one that got the shutdown request. That happens if the mains
 // return in the middle of the shutdown.
 func (c vmCase) mayStillShutDown() bool {
-	hasBootedSince := c.own.machine.Down > c.stopped.Since
+	// The boot alone proves nothing, because the first heartbeat of a host that has joined the cluster also counts as one.
+	hasStartedAfterBoot := c.own.machine.Down > c.stopped.Since && c.details.Last().Start.After(c.wall(c.stopped.Since))
 	wasDown := c.record.downAfter == c.stopped.Since
-	return !wasDown && !hasBootedSince && c.at < c.stopped.Until
+	return !wasDown && !hasStartedAfterBoot && c.at < c.stopped.Until
 }
 
 // mayHaveDriver reports whether an operation other than a start may still be in progress. Unlike after a loss, its host may

@@ -303,3 +303,22 @@ func TestStoppedVMIsWatchedAfterItsMigrationFails(t *testing.T) {
 		w.wantStopped("[]", "")
 	})
 }
+
+// The first heartbeat of a new member counts as a boot, although its VMs keep running.
+func TestStoppedVMIsWatchedAfterItsHostJoins(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("RUNNING", n2)
+		w.change(2*time.Minute, func() {})
+		w.putStopped(w.due(0))
+		w.start()
+		w.change(20*time.Second, func() {
+			w.boot(n2)
+			vm.runsOn = []int{n2}
+		})
+		w.wantStopped("[0]", "")
+		w.change(20*time.Second, func() { vm.runsOn = nil })
+		if len(vm.runsOn) != 1 {
+			t.Errorf("the VM is %s, and runs on %v. Sent: %q", vm.state(), vm.runsOn, w.sent)
+		}
+	})
+}
