@@ -21,7 +21,12 @@ var diskCommands = []command{
 // and the lost nodes join again with empty disks. The command waits for one lease, as replica.Recover does.
 func recovered(w *World, n *node, a Act) func() {
 	r := w.raft
-	if r.recovering {
+	// replica.Recover refuses a node that was removed, and such a node may be the only voter that survives.
+	hasRemovedVoter := slices.ContainsFunc(r.voters, func(v *node) bool {
+		member, exists := r.newest().Nodes[v.name]
+		return !exists || member.Incarnation != r.members[v]
+	})
+	if r.recovering || hasRemovedVoter {
 		return w.noEffect()
 	}
 	r.recovering = true

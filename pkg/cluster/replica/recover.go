@@ -19,7 +19,10 @@ import (
 // ErrNoLog is returned if this node has no log to recover from.
 var ErrNoLog = errors.New("this node has no log of a cluster")
 
-var errRunning = errors.New("keeponed uses this log; stop it first")
+var (
+	errRunning = errors.New("keeponed uses this log; stop it first")
+	errRemoved = errors.New("this node was removed from the cluster; recover a remaining member instead")
+)
 
 // WhileStopped calls f while no replica runs on the log in dataDir, and prevents that one starts.
 // The log may be damaged.
@@ -108,7 +111,7 @@ func recoverAlone(opts Options, logs raft.LogStore, stable raft.StableStore, sna
 	alone := raft.Configuration{Servers: []raft.Server{
 		{ID: id, Address: raft.ServerAddress(opts.Self), Suffrage: raft.Voter},
 	}}
-	f := &strictFSM{fsm: newFSM(opts)}
+	f := &strictFSM{fsm: newFSM(opts), self: opts.Self}
 	f.fail = func(err error) { f.broken = err }
 	_, trans := raft.NewInmemTransport("") // only used to encode addresses
 	defer trans.Close()
@@ -118,9 +121,10 @@ func recoverAlone(opts Options, logs raft.LogStore, stable raft.StableStore, sna
 	return f.view.Load().state, nil
 }
 
-// strictFSM refuses a snapshot if an entry could not be applied. RecoverCluster would ignore that.
+// strictFSM refuses the snapshot of a State with which this node can't continue. RecoverCluster then changes nothing.
 type strictFSM struct {
 	*fsm
+	self   core.NodeName
 	broken error
 }
 
@@ -128,8 +132,12 @@ func (f *strictFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.broken != nil {
 		return nil, f.broken
 	}
-	if f.view.Load().state.Cluster == "" {
+	state := f.view.Load().state
+	if state.Cluster == "" {
 		return nil, ErrNoLog // the node has joined, and never received the cluster's log
+	}
+	if _, isMember := state.Nodes[f.self]; !isMember && len(state.Nodes) > 0 {
+		return nil, errRemoved // the members would reject the only voter
 	}
 	return f.fsm.Snapshot()
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 func recoverOptions(m *member) Options {
@@ -102,6 +104,17 @@ func TestRecoverRefuses(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(dir, "raft")); !errors.Is(err, os.ErrNotExist) {
 			t.Error("it made a log")
 		}
+	})
+	t.Run("not a member", func(t *testing.T) {
+		run(t, 3, func(t *testing.T, c *cluster) {
+			if _, err := c.leader().Propose(t.Context(), core.Join{Node: "a", Incarnation: c.ids["a"].Incarnation}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			if _, err := Recover(recoverOptions(c.kill("b"))); err == nil || !strings.Contains(err.Error(), "was removed") {
+				t.Errorf("got %v", err)
+			}
+		})
 	})
 	t.Run("while it runs", func(t *testing.T) {
 		run(t, 3, func(t *testing.T, c *cluster) {
