@@ -257,6 +257,15 @@ func (m *builder) hold(name core.ServiceName, node core.NodeName) {
 	m.do(core.Started{Service: name, Epoch: 1, BootID: boot, Run: 1})
 }
 
+// The simulation ends with the proof, because Pacemaker requests the start. Ceph is still recovering then.
+func TestPacemakerTakesOverOnceCephHasRecovered(t *testing.T) {
+	s, v, loss := cluster(t, "nodes a b c\nmanager pacemaker\nleads b\nholds front a\nconverged\nlose a\nonly front")
+	p, err := Predict(s, v, s.Now, loss)
+	if err != nil || p.Services[0].Missing != "" {
+		t.Errorf("%+v, %v", p.Services, err)
+	}
+}
+
 // TestPredictErrors: an unknown node or service, or a node that is lost already, is an error.
 func TestPredictErrors(t *testing.T) {
 	s, v, _ := cluster(t, "nodes a b c\nholds front a\nsilent c")

@@ -261,10 +261,10 @@ func (w *simulation) waitsFor(svc core.Service, halted string, o Outcome) string
 		return svc.Blocked
 	case w.loss.Ceph.Never != "":
 		return w.noCeph()
+	case svc.Grant == nil && w.state.Spec.Manager == core.ManagerPacemaker: // the simulation has ended with the proof, perhaps before Ceph recovers
+		return w.managerWaitsFor(o)
 	case !w.ceph.over:
 		return fmt.Sprintf("Ceph, which accepts no writes for about %s after the loss of %s", w.loss.Ceph.Alone, w.loss.Node)
-	case svc.Grant == nil && w.state.Spec.Manager == core.ManagerPacemaker:
-		return w.managerWaitsFor(o)
 	case svc.Grant == nil:
 		return "no known reason"
 	case svc.Grant.Node != w.loss.Node:
