@@ -21,6 +21,9 @@ const (
 	PowerOffForVMs      // a front-end wants to restart the machine's VMs
 	StorageFenceForVMs  // the same, if no fence device responds
 	MarkOSDsDown        // without a proof that the node is off
+	// These two hold Pacemaker's request back before it is made. After that it is a PowerOffByPacemaker.
+	PowerOffForMembership // corosync has lost a node that is silent
+	PowerOffOfLiveNode    // corosync has lost a node whose heartbeats arrive
 )
 
 // Intervention is a question to Gate, with the facts that only the caller knows.
@@ -102,7 +105,9 @@ var (
 	automaticPowerOffs = []InterventionKind{PowerOffByPacemaker, PowerOffByPolicy, PowerOffForFailover, PowerOffForVMs}
 	allPowerOffs       = append([]InterventionKind{PowerOffByOperator}, automaticPowerOffs...)
 	// Nobody has chosen these. keepone concludes them from silence alone.
-	forSilence = []InterventionKind{PowerOffForFailover, PowerOffForVMs, StorageFenceForVMs}
+	forSilence = []InterventionKind{PowerOffForFailover, PowerOffForVMs, StorageFenceForVMs, PowerOffForMembership}
+	// These must do more good than harm, so they need an Impact.
+	byImpact = append([]InterventionKind{PowerOffOfLiveNode}, forSilence...)
 )
 
 // objections are the rules without a deadline. The first one that returns a reason decides.
@@ -117,10 +122,10 @@ var objections = []struct {
 	{RuleCorosync, []InterventionKind{PowerOffByPolicy, PowerOffForFailover}, gate.lacksCorosyncQuorum},
 	{RuleMaintenance, []InterventionKind{PowerOffForVMs, StorageFenceForVMs, MarkOSDsDown}, gate.isInMaintenance},
 	{RuleAlive, forSilence, gate.isAlive},
-	{RuleVMsWork, forSilence, gate.hasWorkingVMs},
-	{RuleCephNeedsIt, forSilence, gate.isNeededByCeph},
-	{RuleNoResponse, forSilence, gate.lacksResponse},
-	{RuleNoGain, forSilence, gate.gainsNothing},
+	{RuleVMsWork, byImpact, gate.hasWorkingVMs},
+	{RuleCephNeedsIt, byImpact, gate.isNeededByCeph},
+	{RuleNoResponse, byImpact, gate.lacksResponse},
+	{RuleNoGain, byImpact, gate.gainsNothing},
 	{RuleDisabled, []InterventionKind{PowerOffForVMs}, gate.isDisabledByOperator},
 	{RuleMostHosts, []InterventionKind{PowerOffForVMs}, gate.areMostHostsSilent},
 	{RuleLimit, automaticPowerOffs, gate.exceedsLimit},
@@ -136,8 +141,8 @@ var waits = []struct {
 	{RuleSilence, forSilence, gate.waitForSilence},
 	{RuleNetworkEvent, forSilence, gate.waitForNetworkEvent},
 	{RuleNetworkEvent, forSilence, gate.waitForUnobservedSilence},
-	{RuleLostQuorum, forSilence, gate.waitAfterLostQuorum},
-	{RuleSlowBoot, append([]InterventionKind{StorageFenceForVMs}, automaticPowerOffs...), gate.waitForSlowBoot},
+	{RuleLostQuorum, byImpact, gate.waitAfterLostQuorum},
+	{RuleSlowBoot, append([]InterventionKind{StorageFenceForVMs, PowerOffForMembership}, automaticPowerOffs...), gate.waitForSlowBoot},
 	{RuleShutdown, forSilence, gate.waitForShutdown},
 	{RuleDrain, forSilence, gate.waitForDrain},
 }
@@ -168,7 +173,7 @@ func (d *decider) verdict(i Intervention) Verdict {
 		}
 	}
 	verdict := g.longestWait()
-	if verdict.Allows() && i.Impact == nil && slices.Contains(forSilence, i.Kind) {
+	if verdict.Allows() && i.Impact == nil && slices.Contains(byImpact, i.Kind) {
 		return Verdict{Rule: RuleUnchecked, Reason: "it is not known yet whether its VMs work, or whether Ceph needs it"}
 	}
 	return verdict
@@ -253,6 +258,9 @@ func (g gate) lacksResponse() string {
 func (g gate) gainsNothing() string {
 	if !g.NoGain {
 		return ""
+	}
+	if g.Kind == PowerOffOfLiveNode {
+		return "its heartbeats arrive, and no service is down"
 	}
 	return "nothing that runs there could start elsewhere"
 }
