@@ -1,13 +1,15 @@
 package corosync
 
-// VotesWithout returns the votes that would be left after the loss of a node. Those of a quorum device count only if it
+import "slices"
+
+// VotesWithout returns the votes that would be left after the loss of some nodes. Those of a quorum device count only if it
 // votes for one of the other members.
-func (q Quorum) VotesWithout(node string) int {
+func (q Quorum) VotesWithout(nodes ...string) int {
 	ofMembers, ofSurvivors := 0, 0
 	keepsDevice := false
 	for _, m := range q.Members {
 		ofMembers += m.Votes
-		if m.Name != node {
+		if !slices.Contains(nodes, m.Name) {
 			ofSurvivors += m.Votes
 			keepsDevice = keepsDevice || m.HasDeviceVote
 		}

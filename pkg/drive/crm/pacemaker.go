@@ -156,6 +156,11 @@ func Start(ctx context.Context, resource string) error {
 	return err
 }
 
+// Cleanup makes Pacemaker forget the failures of a resource, so that it tries all nodes again.
+func Cleanup(ctx context.Context, resource string) error {
+	return run(ctx, queryTimeout, "clean up "+resource, "crm_resource", "--cleanup", "--resource", resource)
+}
+
 // exists reports whether Pacemaker has the resource. Its tools use the same exit code for a missing
 // resource and a missing attribute.
 func exists(ctx context.Context, resource string) bool {
