@@ -18,6 +18,8 @@ import (
 
 const corosyncConf = "/etc/corosync/corosync.conf"
 
+var setupFormats = []string{"pcs", "crmsh", "xml", "corosync"}
+
 func pacemakerCommand(c *console.Console) *cobra.Command {
 	return commandGroup("pacemaker", "Configure Pacemaker to run the services", "keepone pacemaker setup --check", pacemakerSetupCommand(c))
 }
@@ -39,12 +41,13 @@ func pacemakerSetupCommand(c *console.Console) *cobra.Command {
 			"yourself: the command changes nothing.\n\n" +
 			"With --check it compares the live CIB and " + corosyncConf + " with that configuration, and asks Pacemaker's scheduler " +
 			"whether it would start, monitor and recover each service. Use the same options as for the setup. The exit code is 1 if there are differences.",
-		Example: "keepone pacemaker setup > setup.sh\nkeepone pacemaker setup --check",
+		Example: "keepone pacemaker setup --style one > setup.sh\nkeepone pacemaker setup --check",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return pacemakerSetup(cmd.Context(), c, f) }
 	flags := cmd.Flags()
-	flags.StringVar(&f.style, "style", string(setup.StylePromotable), "`style` of the resources: promotable (volume, file system and container), or one (a single resource)")
-	flags.StringVar(&f.format, "format", "pcs", "output `format`: pcs, xml (a CIB) or corosync (corosync.conf)")
+	flags.StringVar(&f.style, "style", "", "`style` of the resources: one (a single resource, recommended), or promotable (volume, file system and container). "+
+		"The default is the style that Pacemaker has, and otherwise promotable")
+	flags.StringVar(&f.format, "format", "pcs", "output `format`: pcs, crmsh, xml (a CIB) or corosync (corosync.conf)")
 	flags.StringVar(&f.document, "document", "", "use the cluster document in this `file`, - for standard input (default: the current document)")
 	flags.BoolVar(&f.options.PerNode, "fence-per-node", false, "create one fence device for each node instead of one for all")
 	flags.StringVar(&f.options.PasswordScript, "bmc-password-script", "",
@@ -55,17 +58,17 @@ func pacemakerSetupCommand(c *console.Console) *cobra.Command {
 	flags.StringVar(&f.cib, "cib", "", "check or correct this CIB `file` instead of the live one")
 	flags.StringVar(&f.corosync, "corosync", "", "check this `file` instead of corosync.conf")
 	completeFlag(cmd, "style", oneOf(string(setup.StylePromotable), string(setup.StyleOne)))
-	completeFlag(cmd, "format", oneOf("pcs", "xml", "corosync"))
+	completeFlag(cmd, "format", oneOf(setupFormats...))
 	return cmd
 }
 
 func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) error {
 	f.options.Style = setup.Style(f.style)
 	switch {
-	case f.options.Style != setup.StylePromotable && f.options.Style != setup.StyleOne:
+	case f.style != "" && f.options.Style != setup.StylePromotable && f.options.Style != setup.StyleOne:
 		return console.WrongUsage(fmt.Errorf("unknown style %q: it must be promotable or one", f.style))
-	case f.format != "pcs" && f.format != "xml" && f.format != "corosync":
-		return console.WrongUsage(fmt.Errorf("unknown format %q: it must be pcs, xml or corosync", f.format))
+	case !slices.Contains(setupFormats, f.format):
+		return console.WrongUsage(fmt.Errorf("unknown format %q: it must be pcs, crmsh, xml or corosync", f.format))
 	case f.correct && (f.check || f.remove):
 		return console.WrongUsage(errors.New("--correct can't be used with --check or --remove"))
 	case f.correct && f.corosync == "":
@@ -83,6 +86,9 @@ func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) e
 	}
 	f.options.Run, f.options.Volumes = node.RunDir, node.VolumesDir
 	f.options.Hosts = crm.Hosts(ctx)
+	if f.style == "" {
+		f.options.Style = presentStyle(ctx, spec, f.cib)
+	}
 	expected := setup.New(spec, f.options)
 	switch {
 	case f.check:
@@ -91,12 +97,27 @@ func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) e
 		c.Printf("%s", expected.Removal())
 	case f.format == "corosync":
 		c.Printf("%s", expected.Corosync.Text())
+	case f.format == "crmsh":
+		c.Printf("%s", expected.CRMSh())
 	case f.format == "xml":
 		c.Printf("%s", expected.XML())
 	default:
 		c.Printf("%s", expected.PCS())
 	}
 	return nil
+}
+
+// presentStyle returns the style of a file or of the live CIB. Without one it returns promotable, which scripts may rely on.
+func presentStyle(ctx context.Context, spec core.Spec, file string) setup.Style {
+	text, err := readCIB(ctx, file)
+	if err != nil { // only the check needs a CIB, and it reports the error
+		return setup.StylePromotable
+	}
+	cib, err := setup.ParseCIB(text)
+	if style, isKnown := setup.StyleOf(cib, spec); err == nil && isKnown {
+		return style
+	}
+	return setup.StylePromotable
 }
 
 // pacemakerCheck prints every difference. If a file is named, it checks only that.
@@ -124,7 +145,7 @@ func pacemakerCheck(ctx context.Context, c *console.Console, spec core.Spec, exp
 	for _, line := range found {
 		c.Printf("%s\n", line)
 	}
-	c.Printf("\nDifferences: %d. `keepone pacemaker setup` prints the expected settings. Change them with pcs.\n", len(found))
+	c.Printf("\nDifferences: %d. `keepone pacemaker setup` prints the expected settings. A changed parameter restarts its resource.\n", len(found))
 	return console.ErrProblemsFound
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
@@ -41,10 +42,11 @@ type agent struct {
 	out, err io.Writer
 
 	// Functions that tests replace.
-	dial    func(ctx context.Context, addr netip.AddrPort) (net.Conn, error) // to peers; nil: TCP
-	openBMC func(core.BMCSpec) (bmc, error)
-	quorate func(context.Context) error
-	hosts   func(context.Context) []string
+	dial       func(ctx context.Context, addr netip.AddrPort) (net.Conn, error) // to peers; nil: TCP
+	openBMC    func(core.BMCSpec) (bmc, error)
+	quorate    func(context.Context) error
+	hosts      func(context.Context) []string
+	readStatus func(context.Context) (crm.Status, error)
 }
 
 // bmc contains the BMC functions that the agent calls directly. *ipmi.BMC implements it.
@@ -56,7 +58,7 @@ type bmc interface {
 
 // run parses the options, acts, and returns the exit code.
 func run(ctx context.Context, args []string, in io.Reader, out, stderr io.Writer) int {
-	a := &agent{out: terminal.Writer(out), err: terminal.Writer(stderr), quorate: corosyncQuorate, hosts: corosyncHosts}
+	a := &agent{out: terminal.Writer(out), err: terminal.Writer(stderr), quorate: corosyncQuorate, hosts: corosyncHosts, readStatus: crm.ReadStatus}
 	a.openBMC = a.openSealed
 	var ignored []string
 	var err error

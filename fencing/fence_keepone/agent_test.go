@@ -24,6 +24,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -87,6 +88,7 @@ type rig struct {
 	settings bool
 	hosts    []string // in corosync's list of nodes
 	dial     api.DialFunc
+	pending  []crm.FenceEvent
 }
 
 func newRig(t *testing.T) *rig {
@@ -141,8 +143,9 @@ func (r *rig) call(t *testing.T, line string) (code int, out, stderr string) {
 			}
 			return &r.server, nil
 		},
-		quorate: func(context.Context) error { r.asked++; return r.quorate },
-		hosts:   func(context.Context) []string { return r.hosts },
+		quorate:    func(context.Context) error { r.asked++; return r.quorate },
+		hosts:      func(context.Context) []string { return r.hosts },
+		readStatus: func(context.Context) (crm.Status, error) { return crm.Status{Fencing: r.pending}, nil },
 	}
 	code = a.exit(a.act(t.Context()))
 	if strings.Contains(stdout.String()+errs.String(), "secret") {
@@ -314,6 +317,28 @@ func TestAloneWaits(t *testing.T) {
 			t.Errorf("corosync was asked %d times", r.asked)
 		}
 	})
+}
+
+func TestAloneSparesVMs(t *testing.T) {
+	for name, c := range map[string]struct {
+		client string
+		isOff  bool
+		code   int
+		orders string
+	}{
+		"the node is on":        {client: "pacemaker-controld.7", code: exitError},
+		"the node is off":       {client: "pacemaker-controld.7", isOff: true},
+		"an administrator asks": {client: "stonith_admin.9", orders: "off"},
+	} {
+		r := newRig(t)
+		r.server.off = c.isOff
+		r.pending = []crm.FenceEvent{{Target: "n2", Status: "pending", Client: c.client}}
+		synctest.Test(t, func(t *testing.T) {
+			if code, _, stderr := r.call(t, "action=off plug=n2 spare_vms=1"); code != c.code || r.server.orders() != c.orders {
+				t.Errorf("%s: exit code %d after the orders %q: %s", name, code, r.server.orders(), stderr)
+			}
+		})
+	}
 }
 
 // members makes the identities of n1, whose files lie in dir, and n3.

@@ -50,6 +50,7 @@ type options struct {
 	ShellTimeout time.Duration
 	LoginTimeout time.Duration
 	NodeFile     string
+	SpareVMs     bool
 	Verbose      bool
 	Quiet        bool
 	Version      bool
@@ -90,6 +91,7 @@ var table = []option{
 	{name: "method", short: "m", kind: kindSelect, value: "method", fallback: "onoff", choices: []string{"onoff"}, help: "Fencing method: the power-off is proven before the power-on, never a power cycle", set: setMethod},
 	{name: "delay", short: "d", kind: kindSecond, value: "seconds", fallback: "0", help: "Delay before off and reboot", set: second(func(o *options) *time.Duration { return &o.Delay })},
 	{name: "alone_delay", kind: kindSecond, value: "seconds", fallback: "5", help: "Additional delay before a node is powered off without a keepone leader", set: second(func(o *options) *time.Duration { return &o.AloneDelay })},
+	{name: "spare_vms", kind: kindBoolean, help: "Give a node that corosync has lost time to return, and leave it on while its VMs work", set: boolean(func(o *options) *bool { return &o.SpareVMs })},
 	{name: "power_timeout", kind: kindSecond, value: "seconds", fallback: "45", help: "Timeout of on, off and reboot, excluding delay; keep it below Pacemaker's stonith-timeout", set: second(func(o *options) *time.Duration { return &o.PowerTimeout })},
 	{name: "shell_timeout", kind: kindSecond, value: "seconds", fallback: "5", help: "Timeout for a response from the daemon or a BMC", set: second(func(o *options) *time.Duration { return &o.ShellTimeout })},
 	{name: "login_timeout", kind: kindSecond, value: "seconds", fallback: "5", help: "Timeout for connecting to another node's daemon", set: second(func(o *options) *time.Duration { return &o.LoginTimeout })},

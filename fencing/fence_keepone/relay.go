@@ -50,7 +50,9 @@ func (a *agent) ask(ctx context.Context, peers *peers) (fenced pacemaker.Fenced,
 	}.Ask(ctx)
 }
 
-func (a *agent) request() pacemaker.Fence { return pacemaker.Fence{Node: a.Plug, By: core.FenceAgent} }
+func (a *agent) request() pacemaker.Fence {
+	return pacemaker.Fence{Node: a.Plug, By: core.FenceAgent, SpareVMs: a.SpareVMs}
+}
 
 // askDaemon sends the request to this node's daemon, which acknowledges it at once. A daemon that does not
 // acknowledge within shell_timeout is hanging, and the agent tries another node's. If the first daemon acts later,
@@ -188,7 +190,7 @@ func (a *agent) powerOff(ctx context.Context, settings fence.Settings) (pacemake
 	err := a.withBMC(a.Plug, func(b bmc, guid string) error {
 		began := time.Now()
 		result := fence.Attempt(ctx, fence.Order{
-			Node: a.Plug, By: string(a.file.Name), MayPowerOff: true, WholeNode: true, GUID: guid, Gap: settings.Timing.OffReadings, Limit: a.PowerTimeout,
+			Node: a.Plug, By: string(a.file.Name), MayPowerOff: a.mayPowerOffAlone(ctx), WholeNode: true, GUID: guid, Gap: settings.Timing.OffReadings, Limit: a.PowerTimeout,
 		}, fence.Parts{
 			BMC: b, Now: func() core.Time { return core.Time(time.Since(began)) },
 			Proved: func(p core.Proof) {
@@ -201,4 +203,16 @@ func (a *agent) powerOff(ctx context.Context, settings fence.Settings) (pacemake
 		return nil
 	})
 	return fenced, err
+}
+
+// mayPowerOffAlone reports whether the agent may do more than read the BMC. I10: without a leader nobody can tell whether
+// the node's VMs work, and no service could start after the power-off.
+func (a *agent) mayPowerOffAlone(ctx context.Context) bool {
+	if !a.SpareVMs {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.ShellTimeout)
+	defer cancel()
+	status, err := a.readStatus(ctx)
+	return err == nil && status.IsFenceDemanded(string(a.Plug))
 }

@@ -280,6 +280,7 @@ func levelOfSpec(s Spec) int {
 		levelIf(s.usesSCSINames(), levelSCSINames),
 		levelIf(s.usesAutoMapper(), levelHostSettings),
 		levelIf(s.PowerOn && s.Manager == ManagerPacemaker, levelPatience),
+		levelIf(s.Power != nil && s.Manager == ManagerPacemaker, levelPatience),
 	)
 }
 

@@ -100,6 +100,8 @@ type Leads struct {
 type Fence struct {
 	Node core.NodeName
 	By   string // caller, for the history
+	// SpareVMs gives a node that corosync has lost the time to return, unless an administrator has requested the fence.
+	SpareVMs bool `json:",omitempty"`
 }
 
 // Fenced is the proof that a fence worked.

@@ -41,7 +41,7 @@ func (p *Cluster) daemonProblems(by string) []report.Finding {
 		list = append(list, report.Finding{
 			Kind:   report.KindQuorum,
 			Title:  report.Fact("corosync on %s has no quorum", by),
-			Effect: "Pacemaker stops its resources there and starts nothing",
+			Effect: "Pacemaker starts nothing there. With no-quorum-policy=stop it also stops the services",
 			Steps:  []string{"power on the missing nodes, or repair their links"},
 		})
 	}

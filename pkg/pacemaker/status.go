@@ -16,6 +16,7 @@ const StatusOf op.Field[*Cluster] = "pacemaker"
 // Status is this feature's part of a status.
 var Status = report.Feature{
 	Fields: []report.Member{StatusOf}, Excludes: excludedNodes, Problems: problems, Print: printCluster,
+	Alerts: []report.Alert{sparedAlert},
 	Describe: func(snapshot op.Snapshot, s *report.Status) {
 		StatusOf.Set(&s.Extra, newCluster(FactsOf.Of(snapshot.Facts.Extra)))
 	},

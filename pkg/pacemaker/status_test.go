@@ -52,6 +52,23 @@ func pacemakerStopped() op.Snapshot {
 	return snapshot
 }
 
+// sparedHolder is a cluster whose holder has lost its management network, and is cut off from its volume.
+func sparedHolder() op.Snapshot {
+	snapshot := managed()
+	FactsOf.Of(snapshot.Facts.Extra).Nodes[0] = NodeFacts{Name: "a", Unclean: true}
+	node := snapshot.State.Nodes["a"]
+	node.State = core.NodeDown
+	snapshot.State.Nodes["a"] = node
+	snapshot.Facts.View.Nodes["a"] = core.NodeView{Live: core.LiveDown, Silent: 2 * time.Minute}
+	service := snapshot.State.Services["front"]
+	service.Grant = nil
+	snapshot.State.Services["front"] = service
+	own := snapshot.Facts.Own["b"]
+	OwnSpared.Set(&own.Extra, map[core.NodeName]core.Verdict{"a": {Rule: core.RuleVMsWork, Reason: "its VMs work: its Ceph client of one/one-7 responds"}})
+	snapshot.Facts.Own = map[core.NodeName]op.Own{"b": own}
+	return snapshot
+}
+
 // pacemakerSilent is a node on which neither Pacemaker nor corosync answers.
 func pacemakerSilent() op.Snapshot {
 	snapshot := managed()
@@ -85,7 +102,8 @@ func TestGolden(t *testing.T) {
 	for name, got := range map[string]string{
 		"status-pacemaker.txt": text(managed()), "status-pacemaker-trouble.txt": text(pacemakerTrouble()),
 		"status-pacemaker-silent.txt": text(pacemakerSilent()), "status-pacemaker-left.txt": text(pacemakerStopped()),
-		"status-pacemaker.json": reporttest.JSON(t, StatusOf.Of(status(pacemakerTrouble()).Extra)),
+		"status-pacemaker-spared.txt": text(sparedHolder()),
+		"status-pacemaker.json":       reporttest.JSON(t, StatusOf.Of(status(pacemakerTrouble()).Extra)),
 	} {
 		t.Run(name, func(t *testing.T) { reporttest.Golden(t, name, got) })
 	}

@@ -19,14 +19,14 @@ func (t tools) ReadQuorum(context.Context) (corosync.Quorum, error) {
 	if t.n.view == nil {
 		return corosync.Quorum{}, corosync.ErrNotRunning
 	}
-	q := corosync.Quorum{Quorate: t.n.quorate()}
+	q := corosync.Quorum{Quorate: t.n.quorate(), Expected: len(t.n.w.nodes), Total: len(t.n.view), Needed: len(t.n.w.nodes)/2 + 1}
 	for _, m := range t.n.view {
-		q.Members = append(q.Members, corosync.Member{Name: string(m.name)})
+		q.Members = append(q.Members, corosync.Member{Name: string(m.name), Votes: 1})
 	}
 	return q, nil
 }
 
-// ReadStatus lists the resources without their state.
+// ReadStatus lists the resources without their roles.
 func (t tools) ReadStatus(context.Context) (crm.Status, error) {
 	if t.n.pcmk == nil {
 		return crm.Status{}, crm.ErrNotRunning
@@ -40,15 +40,50 @@ func (t tools) ReadStatus(context.Context) (crm.Status, error) {
 			Name: string(m.name), Host: string(m.name), Standby: t.n.cib.standby[m.name],
 			Online: slices.Contains(t.n.partners(), m), Unclean: t.n.pcmk.isUnclean(m),
 		})
+		if t.n.w.ring.demanded[m] > 0 {
+			s.Fencing = append(s.Fencing, crm.FenceEvent{Target: string(m.name), Status: "pending", Client: "stonith_admin.1"})
+		}
 	}
 	s.Attributes = map[string]map[string]string{}
 	for name, values := range t.n.pcmk.attributeValues() {
 		s.Attributes[string(name)] = values
 	}
 	for _, id := range t.n.w.resources() {
-		s.Resources = append(s.Resources, crm.Resource{ID: id, Agent: "ocf:keepone:" + id})
+		t.addResource(&s, id)
 	}
 	return s, nil
+}
+
+func (t tools) addResource(s *crm.Status, id string) {
+	r := crm.Resource{ID: id, Agent: "ocf:keepone:" + id, Managed: !t.n.cib.unmanaged[t.n.w.serviceOf(id)]}
+	if t.n.cib.stopped[id] {
+		r.TargetRole = "Stopped"
+	}
+	for _, m := range t.n.view {
+		if m.pcmk == nil {
+			continue
+		}
+		at := m.pcmk.history[id]
+		r.Failed = r.Failed || at.failed
+		if m.pcmk.pending[id] {
+			r.Pending = "Starting"
+		}
+		if at.fails > 0 && t.n.w.now-at.last < failureTimeout {
+			s.Failures = append(s.Failures, crm.Failure{Operation: id + "_start_0", Node: string(m.name)})
+		}
+	}
+	s.Resources = append(s.Resources, r)
+}
+
+// Cleanup has the resource probed again where it has failed.
+func (t tools) Cleanup(_ context.Context, resource string) error {
+	for _, m := range t.n.peers() {
+		if m.pcmk.history[resource].fails > 0 {
+			delete(m.pcmk.history, resource)
+			m.membership()
+		}
+	}
+	return nil
 }
 
 // change is a change of the CIB by a command line tool.

@@ -30,6 +30,7 @@ type duties struct {
 	manager     *manager.Node
 	monitor     *manager.Monitor
 	maintenance *manager.Maintenance
+	patience    *manager.Patience
 }
 
 // serve starts the duties.
@@ -45,6 +46,7 @@ func (d *daemon) serve() {
 	d.monitor.Tools, d.monitor.Watch, d.monitor.Now = tools{d.n}, parts.Watch, d.n.read
 	d.monitor.Leads = func() bool { return d.leads && d.barrier }
 	d.monitor.Changed = d.changes
+	d.patience = &manager.Patience{Tools: tools{d.n}, Facts: d.facts, Impact: d.impact, Now: d.clusterNow}
 	d.maintenance = manager.NewMaintenance(manager.Maintenance{
 		Self: d.n.name, Replica: parts, Mode: tools{d.n}, Member: d.setModeAt, Commit: d.commit, Log: log,
 	})
@@ -64,6 +66,7 @@ func (d *daemon) leadPacemaker(ctx context.Context) {
 	if d.manager != nil {
 		d.monitor.Read()
 		clock.Go(ctx, d.maintenance.Lead)
+		clock.Go(ctx, manager.Retries{Replica: managerParts{agentParts{d}}, Tools: tools{d.n}, Log: slog.New(traceHandler{d.n})}.Lead)
 	}
 }
 
@@ -164,6 +167,9 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 	}
 	if d.manager == nil {
 		return f
+	}
+	if d.n.w.shape.Plans { // only a roll needs it
+		f.Forecast = by.n.forecast()
 	}
 	if status, err := (tools{by.n}).ReadStatus(ctx); err == nil {
 		pacemaker.FactsOf.Set(&f.Extra, &pacemaker.Facts{Maintenance: status.Options.MaintenanceMode})

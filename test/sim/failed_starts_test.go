@@ -41,3 +41,15 @@ run 3m`)
 	}
 	p.wantServed()
 }
+
+// Pacemaker excludes a node after one failed start, and the other nodes are drained.
+func TestOnlyCandidateIsTriedAgain(t *testing.T) {
+	for _, style := range []string{"", "one-resource\n"} {
+		play(t, style+`manager pacemaker
+at 20s ask-drain n2
+at 30s ask-drain n3
+at 60s start-fails n1 for 30s
+at 60s container-dies n1
+run 150s`).wantServed()
+	}
+}

@@ -225,10 +225,7 @@ func stopSuspended(w *World, n *node, a Act) func() {
 func (n *node) stopLocally(h *holding, o stopOptions) func() {
 	return n.w.affect(h.hasRecord && n.alive(), func() {
 		n.shells.run(func(p *process) {
-			began := n.w.now
 			h.stop(p, h.record, o)
-			p.sleep(vouchAfter)
-			n.forgive(h.name, began)
 		})
 	})
 }

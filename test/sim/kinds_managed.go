@@ -141,7 +141,7 @@ func fenceTwice(w *World, n *node, a Act) func() {
 		if by == n || by.pcmk == nil {
 			continue
 		}
-		by.shoot(n, func(fenced bool) {
+		by.shoot(n, true, func(fenced bool) {
 			if fenced {
 				by.gone(n)
 			}
@@ -163,25 +163,6 @@ func cleanup(_ *World, n *node, _ Act) func() {
 	return nil
 }
 
-// forgive is `pcs resource cleanup`. The start of a service failed because an operator stopped it,
-// and Pacemaker would avoid the node until the failure-timeout.
-func (n *node) forgive(svc core.ServiceName, since time.Duration) {
-	if n.pcmk == nil {
-		return
-	}
-	worn := false
-	for id, p := range n.pcmk.history {
-		if n.w.serviceOf(id) == svc && p.fails >= threshold && p.last >= since {
-			delete(n.pcmk.history, id)
-			worn = true
-		}
-	}
-	if worn {
-		n.w.say("an operator has Pacemaker forget the failures of %s on %s", svc, n.name)
-		n.membership()
-	}
-}
-
 // clusterStop is `pcs cluster stop` on a node. The repair starts it again.
 func clusterStop(w *World, n *node, _ Act) func() {
 	c := n.pcmk
@@ -190,7 +171,7 @@ func clusterStop(w *World, n *node, _ Act) func() {
 	}
 	n.stays = true
 	n.configure(func(f *conf) { f.standby[n.name] = true })
-	c.brain.run(func(p *process) {
+	n.agents.run(func(p *process) {
 		p.await(2*time.Minute, func() bool { return c.idle() })
 		if c.idle() {
 			w.on(n, 0, n.leave)

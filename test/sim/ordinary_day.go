@@ -28,6 +28,11 @@ func drawOrdinaryDay(rng *rand.Rand, seed uint64) Plan {
 		Seed: seed, NoFailure: true, Nodes: 3 + rng.IntN(3), Hosts: rng.IntN(4), Guests: 2, Services: 1,
 		Policy: "default", Manager: core.ManagerKeepone, Converged: rng.IntN(2) == 0, Watchdog: rng.IntN(3) == 0,
 	}}
+	if seed%3 == 2 {
+		p.Shape.Manager = core.ManagerPacemaker
+		p.Shape.SpareVMs = true
+		p.Shape.One = seed%2 == 0
+	}
 	disturbances := []func(*rand.Rand, []string) []Act{drawBlockedPort, drawSwitchReboot, drawSwitchReboot, drawManagementLoss, drawOrderlyReboot}
 	for range ordinaryEpisodes {
 		acts := disturbances[rng.IntN(len(disturbances))](rng, shuffledMachines(rng, p.Shape))

@@ -35,6 +35,8 @@ type pacemakerd struct {
 	attrs   map[core.NodeName]attributeSet // known to this node's attrd
 	held    time.Duration                  // no fence starts before this time
 	busy    int                            // running actions
+
+	shutsDown bool // with its node
 }
 
 // attributeSet are the attributes of one node, each with the number of its change.
@@ -57,7 +59,7 @@ func (a attribute) known() bool { return a.seq > 0 }
 
 // startPacemaker starts corosync and Pacemaker.
 func (n *node) startPacemaker() {
-	if n.w.ring == nil || n.pcmk != nil || !n.power || n.stays {
+	if n.w.ring == nil || n.pcmk != nil || !n.power || n.stays || n.leaving {
 		return
 	}
 	n.pcmk = &pacemakerd{
@@ -104,6 +106,29 @@ func (n *node) leave() {
 	if n.pcmk == nil || !n.stays {
 		return // it was ordered to start again meanwhile
 	}
+	n.depart()
+}
+
+// stopPacemaker is the first part of a node's shutdown. Pacemaker stops the resources that it manages, and leaves.
+func (n *node) stopPacemaker(p *process) {
+	const stopTimeout = 30 * time.Minute // of pacemaker.service
+	c := n.pcmk
+	if c == nil {
+		return
+	}
+	c.shutsDown = true
+	for _, m := range n.peers() {
+		m.pcmk.poke()
+	}
+	for until := n.w.now + stopTimeout; n.pcmk == c && n.w.now < until; p.sleep(200 * time.Millisecond) {
+		if c.idle() || n.cib.maintenance {
+			n.depart()
+			return
+		}
+	}
+}
+
+func (n *node) depart() {
 	n.w.say("Pacemaker and corosync are stopped on %s", n.name)
 	was := n.view
 	n.gone(n)

@@ -31,7 +31,8 @@ func Draw(seed uint64) Plan {
 		shape.Policy = "strict"
 	}
 	if shape.Manager = core.ManagerKeepone; seed%3 == 2 {
-		shape.Manager, shape.One, shape.OwnRing = core.ManagerPacemaker, rng.IntN(4) == 0, rng.IntN(2) == 0
+		shape.Manager, shape.One, shape.OwnRing = core.ManagerPacemaker, rng.IntN(2) == 0, rng.IntN(2) == 0
+		shape.SpareVMs = seed%4 != 1 // not in a cluster of an older version
 	}
 	if seed%5 == 3 && seed%4 != 1 { // not in a cluster of an older version
 		shape.Hosts = 1 + int(seed%4)
@@ -43,7 +44,7 @@ func Draw(seed uint64) Plan {
 		shape.GuestsAfter = 15 // most faults of a seed are over before the default
 	}
 	shape.Mirrored = shape.Guests > 0 && seed%7 < 2
-	shape.Plans = seed%6 == 4
+	shape.Plans = seed%6 == 4 || seed%12 == 11 // without and with Pacemaker
 	shape.PowerOn = seed%11 < 4 && seed%4 != 1 // not in a cluster of an older version
 	shape.WakeOnLAN = seed%18 == 4
 	if shape.Guests > 0 && shape.Plans {
@@ -71,10 +72,8 @@ func Draw(seed uint64) Plan {
 			p.Episodes = append(p.Episodes, drawStorageFence(rng, shape))
 		}
 	}
-	if shape.Manager == core.ManagerKeepone {
-		for range predictionEpisodes {
-			p.Episodes = append(p.Episodes, drawPrediction(rng, shape))
-		}
+	for range predictionEpisodes {
+		p.Episodes = append(p.Episodes, drawPrediction(rng, shape))
 	}
 	return p
 }

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 const predictionEpisodes = 2
@@ -15,6 +17,9 @@ var weaknesses = []string{
 	"bmc-dead", "bmc-dead", "bmc-password", "power-cut", "power-cut", "daemon-down", "disk-full", "link-down",
 	"member-change", "member-change", "ask-drain", "policy-change", "nodes-change",
 }
+
+// pacemakerWeaknesses are more of those.
+var pacemakerWeaknesses = []string{"op-standby", "op-move", "op-unmanage", "op-maintenance-mode", "controller-stopped", "cluster-stop", "cluster-stop"}
 
 // drawPrediction draws up to two weaknesses, and the loss of a machine once keepone has had time to notice them.
 func drawPrediction(rng *rand.Rand, shape Shape) Episode {
@@ -27,8 +32,12 @@ func drawPrediction(rng *rand.Rand, shape Shape) Episode {
 	if shape.Guests > 0 && rng.IntN(4) == 0 {
 		e.Acts = append(e.Acts, Act{Command: []string{"vm-never-writes", "vm-writes-elsewhere"}[rng.IntN(2)], Where: lost.Where, Much: 1})
 	}
+	possible := weaknesses
+	if shape.Manager == core.ManagerPacemaker {
+		possible = slices.Concat(weaknesses, pacemakerWeaknesses)
+	}
 	for range rng.IntN(3) {
-		a := drawAct(rng, shape, commandOf(weaknesses[rng.IntN(len(weaknesses))]))
+		a := drawAct(rng, shape, commandOf(possible[rng.IntN(len(possible))]))
 		a.At, a.For = 0, 0
 		e.Acts = append(e.Acts, a)
 		if a.Command == "member-change" { // neither the leader nor the holder can be removed, so it tries a second node

@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/nut"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 )
@@ -111,6 +112,7 @@ func (d *daemon) startSteward() {
 		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
 		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown, Hypervisor: n.hypervisor,
 	}
+	s.Pacemaker = func() feature.ManagerReading { return d.monitor }
 	s.Handle()
 	n.spawn(d, func(p *process) { s.Wake(p.ctx(p.within(0))) })
 	for _, loop := range s.Loops() {
@@ -217,6 +219,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 
 // stopServices is the stop of the services during a shutdown.
 func (n *node) stopServices(p *process) {
+	n.stopPacemaker(p)
 	for _, h := range n.here {
 		if h.hasRecord {
 			h.stop(p, h.record, stopOptions{reason: "this node shuts down", graceful: stopLimit})

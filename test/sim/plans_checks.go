@@ -139,6 +139,8 @@ func (w *World) startExcuse() excuse {
 		return excuseNoPowerOn
 	case order == nil:
 		return ""
+	case order.Step == planned.StepServices && !state.Maintenance.ManagerSuspended && w.pacemakerExcuse(0) != "":
+		return w.pacemakerExcuse(0)
 	}
 	byOperator := (order.By != "" && !order.Drill) || (state.Maintenance.On && !order.Maintenance)
 	stoppedByOperator := state.Services[service(0)].Stopped && !slices.Contains(order.Services, service(0))

@@ -16,6 +16,8 @@ import (
 const (
 	// predictionSlack is how much longer than predicted a failover may take: a second election, and a slow start.
 	predictionSlack = 10 * time.Second
+	// managedFailover applies under Pacemaker, for which no time is predicted. It includes the recovery of Ceph.
+	managedFailover = 45 * time.Second
 	// warningTime is how long a service or VM that was predicted to stay down is watched.
 	warningTime = 25 * time.Second
 	// noticeTime is longer than keepone needs to notice a lasting fault: a test of each BMC, and its report.
@@ -77,8 +79,8 @@ func predicted(isUnplugged bool) func(*World, *node, Act) func() {
 	}
 }
 
-// isPredictable reports whether the commands give verdicts. They do not know what Pacemaker would do.
-func (w *World) isPredictable() bool { return !w.managed() && w.hasLeader() && w.allServed() }
+// isPredictable reports whether the commands give verdicts.
+func (w *World) isPredictable() bool { return !w.shape.Scripted && w.hasLeader() && w.allServed() }
 
 // verdicts returns what `what-if`, the status, `doctor` and `vm list` say about the loss of a machine.
 func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.ProtectionReport) []verdict {
@@ -106,10 +108,22 @@ func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.Protection
 		if svc.Phases != nil {
 			v.within += time.Duration(svc.Phases.Total * float64(time.Second))
 		}
+		if w.managed() {
+			v.within = managedFailover + waitOf(whatIf, isUnplugged)
+		}
 		all = append(all, v)
 	}
 	all = append(all, w.verdictsOnVMs(lost, isUnplugged, vms, whatIf)...)
 	return append(all, summaries(report.NewStatus(snapshot, statusFeatures), isUnplugged, all)...)
+}
+
+// waitOf returns the announced wait for a machine whose BMC can't show that it is off.
+func waitOf(whatIf report.WhatIf, isUnplugged bool) time.Duration {
+	isSeenOff := !isUnplugged && whatIf.BMC == ""
+	if isSeenOff || whatIf.IfSilent == nil {
+		return 0
+	}
+	return time.Duration(whatIf.IfSilent.Wait * float64(time.Second))
 }
 
 // verdictsOnVMs returns the verdicts of `vm list` on the VMs of a machine.
@@ -178,5 +192,9 @@ func (w *World) watchVerdict(v verdict, lost *node) {
 		}
 		w.openPredictions--
 	}
-	w.at(w.document.Timing.Lease+2*time.Second, look)
+	outlives := w.document.Timing.Lease + 2*time.Second
+	if w.managed() {
+		outlives *= 2 // a new DC may stop the service
+	}
+	w.at(outlives, look)
 }

@@ -102,16 +102,9 @@ func (w *World) obstacle(i int) string {
 		return excuseServiceFault
 	case w.awaitsRepair(s.Services[service(i)]):
 		return excuseRepair
-	case w.managed() && !w.ring.well():
-		return excusePacemaker
-	case w.managed() && w.awaitsAnotherSpoiltService(i):
-		return excuseOtherStart
-	case w.managed() && slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
-		return excuseMayBeBooting
-	case w.managed() && slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.power && w.isDistrusted(n) }):
-		return excuseDistrustedDevice
-	case w.managed() && slices.ContainsFunc(w.nodes, w.blocksPacemaker):
-		return excuseUnfenceable
+	}
+	if why := w.pacemakerExcuse(i); why != "" {
+		return why
 	}
 	led := false
 	for _, l := range w.raft.voters { // any of them may lead
@@ -132,6 +125,28 @@ func (w *World) obstacle(i int) string {
 	return ""
 }
 
+// pacemakerExcuse returns what keeps Pacemaker from starting a service, if anything.
+func (w *World) pacemakerExcuse(i int) excuse {
+	switch {
+	case !w.managed():
+	case !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.alive() && n.quorate() }):
+		return excuseNoQuorum
+	case !w.ring.well():
+		return excusePacemaker
+	case w.awaitsAnotherSpoiltService(i):
+		return excuseOtherStart
+	case slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
+		return excuseMayBeBooting
+	case slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.power && w.isDistrusted(n) }):
+		return excuseDistrustedDevice
+	case slices.ContainsFunc(w.nodes, w.blocksPacemaker):
+		return excuseUnfenceable
+	case slices.ContainsFunc(w.nodes, w.isSparedFromPacemaker):
+		return excuseSparedNode
+	}
+	return ""
+}
+
 // blocksPacemaker reports whether Pacemaker has lost a node that nothing can fence. It starts nothing then, unless the cluster
 // document lets it accept a storage proof.
 func (w *World) blocksPacemaker(lost *node) bool {
@@ -141,6 +156,15 @@ func (w *World) blocksPacemaker(lost *node) bool {
 		return false
 	}
 	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.alive() && n.pcmk != nil && n.quorate() && n.pcmk.isUnclean(lost) })
+}
+
+// isSparedFromPacemaker reports whether a daemon holds back the fence of a node that corosync has really lost. That is no excuse
+// if the node's BMC shows that it is off.
+func (w *World) isSparedFromPacemaker(lost *node) bool {
+	isVisiblyOff := !lost.power && !lost.isPlugPulled && w.shape.Devices != onlyOutlets && lost.bmc.well()
+	return !isVisiblyOff && slices.ContainsFunc(w.nodes, func(n *node) bool {
+		return n.daemon != nil && !slices.Contains(n.view, lost) && !n.daemon.patience.Spared()[lost.name].Allows()
+	})
 }
 
 // awaitsRepair reports whether keepone may still wait for an operator, or after several starts that have timed out.

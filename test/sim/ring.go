@@ -14,11 +14,13 @@ type ring struct {
 	w      *World
 	blocks map[[2]int]bool // no message of Corosync passes between them
 	lost   time.Duration   // token and consensus: after this time a silent member is lost
+
+	demanded map[*node]int // fences that administrators wait for
 }
 
 func newRing(w *World, spec core.Spec) *ring {
 	c := setup.New(spec, setup.Options{}).Corosync
-	return &ring{w: w, blocks: map[[2]int]bool{}, lost: c.Token + c.Consensus}
+	return &ring{w: w, blocks: map[[2]int]bool{}, lost: c.Token + c.Consensus, demanded: map[*node]int{}}
 }
 
 // hears reports whether Corosync on two nodes can exchange messages.

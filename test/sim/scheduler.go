@@ -44,7 +44,7 @@ func (s *scheduler) do(n *node, svc core.ServiceName, resource string, verb ocf.
 // next returns the actions that can run now.
 func (s *scheduler) next() []action {
 	for _, n := range s.w.nodes {
-		if m := s.members[n.name]; s.quorate && (m.expected && !slices.Contains(s.here, n) || m.dirty) {
+		if m := s.members[n.name]; s.mayFence() && (m.expected && !slices.Contains(s.here, n) || m.dirty) {
 			s.fencing = true
 			s.do(n, "", "", "")
 		}
@@ -74,11 +74,18 @@ func (s *scheduler) next() []action {
 	return s.out
 }
 
+// mayFence is false in maintenance-mode, because Pacemaker fences only if it manages a resource.
+func (s *scheduler) mayFence() bool { return s.quorate && !s.conf.maintenance }
+
+func (s *scheduler) mayStart() bool { return s.quorate && !s.fencing && !s.blind }
+
 func (s *scheduler) at(n *node, id string) place { return s.members[n.name].at[id] }
 
 // usable returns whether resources may run on the node.
 func (s *scheduler) usable(n *node) bool {
-	return s.quorate && slices.Contains(s.here, n) && !s.conf.standby[n.name] && !s.members[n.name].dirty
+	isFrozen := !s.quorate && s.w.shape.SpareVMs
+	isLeaving := s.conf.standby[n.name] || (n.pcmk != nil && n.pcmk.shutsDown)
+	return (s.quorate || isFrozen) && slices.Contains(s.here, n) && !isLeaving && !s.members[n.name].dirty
 }
 
 // controllers starts and stops the controllers. Pacemaker ignores what the setup has on-fail=ignore
@@ -89,7 +96,7 @@ func (s *scheduler) controllers() {
 		is := s.at(n, controllerID)
 		want := s.usable(n) && !s.conf.stopped[controllerID]
 		switch {
-		case want && is.role == stopped && !s.blind:
+		case want && is.role == stopped && s.quorate && !s.blind:
 			s.do(n, "", controllerID, ocf.Start)
 		case is.failed || !want && is.role == started:
 			s.do(n, "", controllerID, ocf.Stop)
@@ -160,7 +167,7 @@ func (s *scheduler) volume(svc core.ServiceName, n *node, to, may, elsewhere boo
 	vol, mnt, box := s.at(n, volumeOf(svc)), s.at(n, mountOf(svc)), s.at(n, containerOf(svc))
 	stands := to && vol.role == promoted && !vol.failed
 	group := stands && !s.conf.stopped[containerOf(svc)]
-	starts := !s.fencing && !s.blind
+	starts := s.mayStart()
 	switch {
 	case (box.role == started && (!group || mnt.role != started || mnt.failed)) || box.failed:
 		s.do(n, svc, containerOf(svc), ocf.Stop)
@@ -207,7 +214,7 @@ func (s *scheduler) one(svc core.ServiceName) {
 			s.do(n, svc, id, ocf.Stop)
 		}
 	}
-	if to != nil && len(active) == 0 && !s.fencing && !s.blind {
+	if to != nil && len(active) == 0 && s.mayStart() {
 		s.do(to, svc, id, ocf.Start)
 	}
 }
@@ -238,7 +245,7 @@ func (p place) learn(verb ocf.Verb, probe bool, code ocf.Code, now time.Duration
 		if now-was.last > failureTimeout {
 			p.fails = 1
 		}
-		if code == ocf.ErrInstalled { // as crm_simulate 2.1.5 shows, one is enough
+		if code == ocf.ErrInstalled || verb == ocf.Start { // one is enough: start-failure-is-fatal
 			p.fails = threshold
 		}
 		p.last = now

@@ -23,6 +23,7 @@ type Shape struct {
 	Scripted  bool   // Pacemaker leaves the services to the script
 	One       bool   // a service is one resource of Pacemaker's, not a promotable clone and a group
 	OwnRing   bool   // corosync has links of its own
+	SpareVMs  bool   // the fence device has spare_vms, and no-quorum-policy is freeze
 	Watchdog  bool   // every guard pets one
 	PowerOn   bool   // keepone switches on what it powered off
 	LUN       bool   // the volumes are on LUNs
@@ -189,6 +190,7 @@ var settings = []setting{
 		},
 	},
 	toggle("one-resource", "one", "Pacemaker has one resource for each service, not a promotable volume and a group", func(s *Shape) *bool { return &s.One }),
+	toggle("spare-vms", "", "Pacemaker has `spare_vms=1` and `no-quorum-policy=freeze`, as the setup recommends", func(s *Shape) *bool { return &s.SpareVMs }),
 	toggle("own-ring", "", "Corosync has links of its own", func(s *Shape) *bool { return &s.OwnRing }),
 }
 

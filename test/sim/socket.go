@@ -79,6 +79,7 @@ func (d *daemon) fenced(ctx context.Context, in pacemaker.Fence) (pacemaker.Fenc
 	token := fmt.Sprint("fence-", d.n.w.tokens)
 	answer, err := d.request(ctx, func(ctx context.Context) (any, error) {
 		f := manager.Fencing{Replica: managerParts{agentParts{d}}, Commit: d.commit, Power: d.devices.power.Read, ClientScope: d.monitor.ClientScopeEnough}
+		f.Patience = d.patience
 		return f.Run(ctx, in, token, silent{})
 	})
 	fenced, _ := answer.(pacemaker.Fenced)

@@ -29,8 +29,9 @@ func (w *World) snapshot() op.Snapshot {
 	facts := op.Facts{
 		Self: leader.name, Leader: leader.name, Quorum: true, Now: leader.daemon.clusterNow(), At: w.wall(),
 		View: leader.daemon.observer.View(state, leader.read(), w.raft.voterNames()), Own: map[core.NodeName]op.Own{},
-		Links: leader.daemon.linkAges(), BMC: map[core.NodeName]string{},
+		Links: leader.daemon.linkAges(), BMC: map[core.NodeName]string{}, Forecast: leader.forecast(),
 	}
+	facts.View.CorosyncQuorate = leader.daemon.corosyncQuorate()
 	outlook := readiness.NewCephOutlook(state.Spec, w.surveyCeph(), facts.Now)
 	for _, n := range w.nodes {
 		if n.daemon != nil {

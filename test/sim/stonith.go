@@ -35,7 +35,7 @@ func (c *pacemakerd) fence(_ *process, target *node, done func()) {
 	was := target.boots
 	c.n.w.say("Pacemaker on %s has %s fence %s", c.n.name, by.name, target.name)
 	ended := false
-	by.shoot(target, func(fenced bool) {
+	by.shoot(target, false, func(fenced bool) {
 		ended = true
 		if fenced {
 			if target.boots == was || target.pcmk == nil {
@@ -74,12 +74,14 @@ func (n *node) vouch(target *node) {
 	})
 }
 
-// shoot runs fence_keepone on this node, as Pacemaker does for a reboot.
-func (n *node) shoot(target *node, told func(fenced bool)) {
+// shoot runs fence_keepone on this node, as Pacemaker does for a reboot. isDemanded means `pcs stonith fence`.
+func (n *node) shoot(target *node, isDemanded bool, told func(fenced bool)) {
 	life, hadPacemaker := target.life, target.pcmk != nil
 	n.agents.run(func(p *process) {
 		n.w.busy++
 		defer func() { n.w.busy-- }()
+		n.w.ring.demanded[target] += bit(isDemanded)
+		defer func() { n.w.ring.demanded[target] -= bit(isDemanded) }()
 		s := p.within(powerTimeout)
 		r := n.relay(p, s, target)
 		fenced, err := r.Off(p.ctx(s))
@@ -115,7 +117,7 @@ func (n *node) relay(p *process, s *span, target *node) relay.Relay {
 				p.sleep(shellTimeout)
 				return pacemaker.Fenced{}, relay.ErrDeaf
 			}
-			return d.fenced(ctx, pacemaker.Fence{Node: target.name, By: "fence_keepone"})
+			return d.fenced(ctx, pacemaker.Fence{Node: target.name, By: "fence_keepone", SpareVMs: n.w.shape.SpareVMs})
 		},
 		Led: func(context.Context) []core.NodeName {
 			p.sleep(p.w.between(time.Millisecond, 20*time.Millisecond))
@@ -135,7 +137,7 @@ func (n *node) relay(p *process, s *span, target *node) relay.Relay {
 			if d == nil || !n.w.net.connected(n, m) {
 				return pacemaker.Fenced{}, &api.UnreachableError{Node: name, Err: api.ErrNoDaemon}
 			}
-			fenced, err := d.fenced(ctx, pacemaker.Fence{Node: target.name, By: "fence_keepone"})
+			fenced, err := d.fenced(ctx, pacemaker.Fence{Node: target.name, By: "fence_keepone", SpareVMs: n.w.shape.SpareVMs})
 			p.sleep(n.w.net.latency(m, n))
 			if m.daemon != d || !n.w.net.connected(n, m) {
 				return pacemaker.Fenced{}, &api.UnreachableError{Node: name, Err: api.ErrNoDaemon}
@@ -162,6 +164,7 @@ func (n *node) relay(p *process, s *span, target *node) relay.Relay {
 func (n *node) shootAlone(p *process, s *span, target *node) (pacemaker.Fenced, error) {
 	spec := *n.w.document.Node(target.name).BMC
 	o := fence.Order{Node: target.name, By: string(n.name), MayPowerOff: true, WholeNode: true, GUID: spec.GUID, Gap: 200 * time.Millisecond, Limit: powerTimeout}
+	o.MayPowerOff = !n.w.shape.SpareVMs || n.w.ring.demanded[target] > 0
 	now := func() time.Time { return hand{p, s}.Now() }
 	g := &alone{p: p, course: fence.NewAttemptState(o, true, false, now()), now: now}
 	fence.Power(p.ctx(s), o, n.openDevices(target, spec), g)

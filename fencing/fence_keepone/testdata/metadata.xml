@@ -40,6 +40,11 @@
 		<content type="second" default="5" />
 		<shortdesc lang="en">Additional delay before a node is powered off without a keepone leader</shortdesc>
 	</parameter>
+	<parameter name="spare_vms" unique="0" required="0">
+		<getopt mixed="--spare-vms" />
+		<content type="boolean" />
+		<shortdesc lang="en">Give a node that corosync has lost time to return, and leave it on while its VMs work</shortdesc>
+	</parameter>
 	<parameter name="power_timeout" unique="0" required="0">
 		<getopt mixed="--power-timeout=[seconds]" />
 		<content type="second" default="45" />

@@ -174,8 +174,6 @@ func checkPowerTable(r *reader, doc document, opts Options) {
 		return
 	}
 	switch {
-	case doc.manager == core.ManagerPacemaker:
-		doc.root.problem("power", `[power] can't be used with manager = "pacemaker": leave it out, and let upsmon shut the nodes down`)
 	case len(p.UPSes) == 0 || len(p.UPSes) > maxUPSes:
 		doc.root.problem("power", fmt.Sprintf("[power] needs 1 to %d [[power.ups]]", maxUPSes))
 	case p.LowDelay > maxLowDelay:

@@ -36,7 +36,10 @@ func (b builder) wordProblem(c *Card, s Status) {
 		b.addWhatStartsIt(c, s.service(c.name), s)
 	}
 	if node := core.NodeName(c.name); f.FollowsLoss && b.isLost(node) {
-		c.Text = strings.TrimSpace(b.lossOf(node).String() + ". " + c.Text + " " + s.Risk())
+		c.Text = strings.TrimSpace(b.lossOf(node).String() + ". " + c.Text)
+		if !slices.ContainsFunc(s.Services, Service.isDown) {
+			c.Text = strings.TrimSpace(c.Text + " " + s.Risk())
+		}
 	} else if risk := riskOf(c.Details, s); risk != "" && kind != kindCandidates && !c.StopsCluster {
 		c.Text = strings.TrimSpace(c.Text + " " + risk)
 	}

@@ -74,7 +74,8 @@ func (b builder) sparedBy(f core.Fence) *Verdict {
 	return newVerdict(verdict, now)
 }
 
-// fencesForVMs reports whether the waits of the gate decide when a silent machine is fenced. Pacemaker does not wait.
+// fencesForVMs reports whether the waits of the gate decide when a silent machine is fenced. Under Pacemaker that depends on
+// its fence device, and pkg/pacemaker reports the wait.
 func fencesForVMs(s *core.State, machine core.NodeName) bool {
 	if len(s.Rows(core.TableOpenNebulaSetups)) == 0 {
 		return false
@@ -88,11 +89,18 @@ func fencesForVMs(s *core.State, machine core.NodeName) bool {
 // IfSilent returns the wait that a machine would get if its heartbeats stopped now, or nil if none applies.
 func IfSilent(snapshot op.Snapshot, machine core.NodeName) *Verdict {
 	s := &snapshot.State
-	if !fencesForVMs(s, machine) || s.PolicyNeedsPowerOff(machine) {
+	forecast := snapshot.Facts.Forecast
+	delaysPacemaker := forecast != nil && forecast.SparesVMs && s.Spec.Node(machine) != nil
+	getsWait := delaysPacemaker || fencesForVMs(s, machine)
+	if !getsWait || s.PolicyNeedsPowerOff(machine) {
 		return nil
 	}
 	now := max(snapshot.Facts.Now, s.Now)
-	return newVerdict(core.PatienceOfAnyLeader(s, snapshot.Facts.View, now, core.Intervention{Kind: core.PowerOffForVMs, Machine: machine}), now)
+	verdict := core.PatienceOfAnyLeader(s, snapshot.Facts.View, now, core.Intervention{Kind: core.PowerOffForVMs, Machine: machine})
+	if delaysPacemaker && !s.Spec.ClientScope {
+		verdict.Reason += ". Pacemaker starts nothing during that time"
+	}
+	return newVerdict(verdict, now)
 }
 
 // WithVerdict adds to the finding about a silent machine why keepone leaves the machine alone, until when, and how to skip

@@ -136,6 +136,7 @@ type Manager struct {
 	// Member reports whether the manager sees the node, and Quorate whether it has a quorum; nil: unknown.
 	Member  func(core.NodeName) bool
 	Quorate func() *bool
+	Reading ManagerReading
 	// Lead runs in the background during each term in which this node is the leader.
 	Lead func(context.Context)
 	// Judge returns the leader's response to the report of a member. Report sends the report of this node with
@@ -144,6 +145,14 @@ type Manager struct {
 	Report func(send func(answer any) error) error
 	// AddFacts adds the manager's state to the facts of this node. CorrectFacts is called with the leader's.
 	AddFacts, CorrectFacts func(*op.Facts, core.Spec)
+}
+
+// ManagerReading is the manager's state for planned work. It is current only on the leader.
+type ManagerReading interface {
+	// KeepsQuorumWithout reports whether the manager is known to have a quorum without some nodes.
+	KeepsQuorumWithout([]core.NodeName) bool
+	// IsDisabled reports whether an operator has stopped a service in the manager.
+	IsDisabled(core.ServiceName) bool
 }
 
 // Claims tracks the services that the manager is starting on this node.

@@ -61,7 +61,7 @@ func (f Facts) QuorumRisk(s core.State, node core.NodeName) string {
 		return risk
 	}
 	if why := f.Forecast.WhyQuorumNeeds(node); why != "" {
-		return "If " + string(node) + " is rebooted or powered off now, Pacemaker stops every service, because " + why
+		return "If " + string(node) + " is rebooted or powered off now, Pacemaker can't recover the services and may stop them, because " + why
 	}
 	return ""
 }

@@ -12,6 +12,7 @@ import (
 type ManagerForecast struct {
 	Unknown   string `json:",omitempty"` // why the other fields are incomplete
 	IsPending bool   `json:",omitempty"` // Unknown will be over within seconds
+	SparesVMs bool   `json:",omitempty"` // the gate holds back the fence of a silent node
 
 	Now    Placements                    `json:",omitempty"` // once Pacemaker has done what it is about to do
 	Losses map[core.NodeName]ManagerLoss `json:",omitempty"`

@@ -105,3 +105,22 @@ func TestClaimOnADrainedNode(t *testing.T) {
 		}
 	}
 }
+
+// neverCurrent is the daemon of a node that was removed from the cluster.
+type neverCurrent struct{ Daemon }
+
+func (neverCurrent) Current() <-chan struct{} { return make(chan struct{}) }
+
+func TestClaimOnARemovedNodeFailsEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := standing(t, nil)
+		n.Daemon = neverCurrent{}
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, err := n.Claim(ctx, pacemaker.Claim{Service: "one"}, nil)
+		if took := time.Since(began); api.CodeOf(err) != api.CodeTimeout || took != catchUpTimeout {
+			t.Errorf("%v after %s", err, took)
+		}
+	})
+}

@@ -27,6 +27,7 @@ type Fencing struct {
 	Power       func(context.Context, core.NodeName) (ipmi.State, error)
 	ClientScope func(context.Context, core.Spec, core.NodeName) (enough bool, reason string) // see Monitor.ClientScopeEnough
 	Follow      func(send func(any) error) Follower
+	Patience    *Patience // nil: no request waits
 }
 
 // Follower reports the progress of one request.
@@ -41,9 +42,14 @@ type Follower interface {
 // The fence continues if the caller disconnects.
 func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, follow Follower) (pacemaker.Fenced, error) {
 	if f.Replica.Leader() == "" {
-		return pacemaker.Fenced{}, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so nothing was done"}
+		return pacemaker.Fenced{}, errNoLeader()
 	}
 	follow.Say(fmt.Sprintf("asking the cluster to fence %s", ask.Node)) // fence_keepone knows now that this daemon works
+	if ask.SpareVMs && f.Patience != nil {
+		if fenced, err := f.holdBack(ctx, ask.Node, follow); err != nil || fenced.Proof != "" {
+			return fenced, err
+		}
+	}
 	if err := f.Commit(ctx, core.AddRequest{RequestKind: core.RequestFence, Node: ask.Node, Token: token, By: ask.By}); err != nil {
 		return pacemaker.Fenced{}, err
 	}
@@ -66,6 +72,39 @@ func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, fol
 				ask.Node, context.Cause(ctx), f.clientScopeNote(context.WithoutCancel(ctx), state, r))}
 		}
 	}
+}
+
+func errNoLeader() error {
+	return &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so nothing was done"}
+}
+
+// holdBack returns when a request may be committed. It returns a proof if one of client scope has made that unnecessary.
+// Nothing is committed meanwhile, so no order outlasts the return of the node.
+func (f Fencing) holdBack(ctx context.Context, node core.NodeName, follow Follower) (pacemaker.Fenced, error) {
+	held := heldRequest{Patience: f.Patience, node: node}
+	for ctx.Err() == nil {
+		state, changed := f.Replica.Watch()
+		verdict, err := held.check(ctx, &state)
+		if err != nil {
+			return pacemaker.Fenced{}, err
+		}
+		if verdict.Rule == core.RuleUnchecked {
+			held.readImpact(ctx, state)
+			continue // the node may have returned meanwhile
+		}
+		held.record(node, verdict)
+		if verdict.Allows() {
+			return pacemaker.Fenced{}, nil
+		}
+		if held.presence == isSilent {
+			if fenced, ok := f.clientProof(ctx, state, core.Request{Node: node, BootID: state.Nodes[node].BootID}); ok {
+				return fenced, nil
+			}
+		}
+		follow.Say(fmt.Sprintf("%s is not powered off, because %s", node, verdict.Reason))
+		_, _ = clock.Wait(ctx, followEvery, changed)
+	}
+	return pacemaker.Fenced{}, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf("%s is not fenced yet: `keepone status` shows why", node)}
 }
 
 // nodeProof returns the proof that completed a request. It reads the BMC again if the proof is old, because an

@@ -199,6 +199,27 @@ func (m *Monitor) Member(name core.NodeName) bool {
 	return slices.ContainsFunc(m.quorum.value.Members, func(member corosync.Member) bool { return member.Name == string(name) })
 }
 
+// KeepsQuorumWithout reports whether corosync would have a quorum without some nodes. It returns false if that is unknown.
+func (m *Monitor) KeepsQuorumWithout(nodes []core.NodeName) bool {
+	if m.Quorate() == nil {
+		return false
+	}
+	var names []string
+	for _, node := range nodes {
+		names = append(names, string(node))
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.quorum.value.VotesWithout(names...) >= m.quorum.value.Needed
+}
+
+// IsDisabled reports whether Pacemaker's last response shows that an operator has stopped a service.
+func (m *Monitor) IsDisabled(service core.ServiceName) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return isDisabled(m.status.value, service)
+}
+
 // Facts returns the state of Pacemaker and corosync for `keepone status`. It waits briefly for a fresh reading. It
 // returns nil if Pacemaker does not manage the cluster.
 func (m *Monitor) Facts(spec core.Spec) *pacemaker.Facts {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -17,6 +18,10 @@ import (
 
 // followEvery is how often a waiting request checks State again even if it has not changed.
 const followEvery = time.Second
+
+// catchUpTimeout is how long a claim waits for a daemon that has just started. That of a removed node never catches up, and
+// Pacemaker tries no other node meanwhile.
+const catchUpTimeout = 20 * time.Second
 
 // Replica is this node's copy of State.
 type Replica interface {
@@ -172,8 +177,11 @@ func backoffs(state core.State) map[core.ServiceName]time.Duration {
 func (n *Node) Claim(ctx context.Context, ask pacemaker.Claim, progress func(string) error) (pacemaker.Claimed, error) {
 	// An older State might refuse the claim. Pacemaker would take that as final and stop the
 	// service on every node.
-	if _, _, err := clock.Receive(ctx, n.Daemon.Current()); err != nil {
+	switch which, err := clock.Wait(ctx, catchUpTimeout, n.Daemon.Current()); {
+	case err != nil:
 		return pacemaker.Claimed{}, errNotCurrent()
+	case which == clock.None:
+		return pacemaker.Claimed{}, &api.Error{Code: api.CodeTimeout, Message: "keeponed has reached no leader since its start: see `keepone status`"}
 	}
 	if err := MayClaim(n.Replica.State().Spec, ask); err != nil {
 		return pacemaker.Claimed{}, err

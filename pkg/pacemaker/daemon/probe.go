@@ -81,6 +81,10 @@ func (n *Node) volumeProblem(ctx context.Context, service core.ServiceName) (rea
 		n.hangs.ended(service)
 		return reason, false
 	}
+	if record.Marks.Paused { // the network is probably down, and the guard limits the pause
+		n.hangs.ended(service)
+		return "", true
+	}
 	if n.hangs.lasts(service, record.Epoch, clock.Now(ctx)) < maxHang {
 		return "", true
 	}

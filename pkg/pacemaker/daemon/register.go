@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/corosync"
 	"github.com/keepone-ha/keepone/pkg/drive/crm"
@@ -44,8 +45,17 @@ func Register(d *feature.Daemon) {
 			return d.Peers.Call(ctx, name, MethodMaintenance, ask, nil)
 		},
 	})
+	patience := &Patience{
+		Tools: crmTools{}, Facts: d.Requests.Facts, Now: cluster.Now,
+		// Another feature sets d.Impact.
+		Impact: func(ctx context.Context, state core.State, node core.NodeName) core.Impact {
+			return d.Impact(ctx, state, node)
+		},
+	}
+	d.Own = append(d.Own, func(own *op.Own) { pacemaker.OwnSpared.Set(&own.Extra, patience.Spared()) })
 	fencing := Fencing{
-		Replica: cluster, Commit: d.Requests.Commit, Power: d.Power.Read, ClientScope: monitor.ClientScopeEnough,
+		Patience: patience,
+		Replica:  cluster, Commit: d.Requests.Commit, Power: d.Power.Read, ClientScope: monitor.ClientScopeEnough,
 		Follow: func(send func(any) error) Follower { return requests.NewProgress(context.Background(), send) },
 	}
 	serve(d.Local, node, fencing)
@@ -61,10 +71,11 @@ func Register(d *feature.Daemon) {
 // managerOf returns the functions through which the daemon uses Pacemaker.
 func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Maintenance, forecasts *forecaster) feature.Manager {
 	return feature.Manager{
-		Claims: node.Claims, Member: monitor.Member, Quorate: monitor.Quorate,
+		Claims: node.Claims, Member: monitor.Member, Quorate: monitor.Quorate, Reading: monitor,
 		Adopt: func() { LinkDevices(d.File.RunDir, d.Log) },
 		Lead: func(ctx context.Context) {
 			monitor.Read()
+			defer clock.Go(ctx, Retries{Replica: d.Requests.Cluster, Tools: crmTools{}, Log: d.Log}.Lead)()
 			maintenance.Lead(ctx)
 		},
 		Judge: func(member core.NodeName) any {
@@ -126,7 +137,7 @@ func (p parts) Quorum(ctx context.Context) (leader core.NodeName, quorum bool) {
 	return seen.Leader, seen.Quorum
 }
 
-// crmTools implements Tools and Orders.
+// crmTools implements Tools, Orders and Cleaner.
 type crmTools struct{}
 
 func (crmTools) ReadQuorum(ctx context.Context) (corosync.Quorum, error) {
@@ -152,6 +163,10 @@ func (crmTools) Enable(ctx context.Context, resource string, on bool) error {
 
 func (crmTools) Standby(ctx context.Context, node core.NodeName, on bool) error {
 	return crm.Standby(ctx, string(node), on)
+}
+
+func (crmTools) Cleanup(ctx context.Context, resource string) error {
+	return crm.Cleanup(ctx, resource)
 }
 
 // crmMode implements Mode.

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -68,8 +69,14 @@ type request struct {
 //	switchover, stop, start, restart: Pacemaker does it. It would undo what keepone does behind its back.
 //	drain, undrain, maintenance:      keepone commits the request first, so that a refused one changes
 //	                                  nothing. Then Pacemaker does the same.
+//	stop and start of a shutdown:     keepone does it, while Pacemaker is in maintenance-mode. The CIB keeps what
+//	                                  operators have enabled, and a low battery does not wait for corosync.
 //	fence and others:                 keepone does it, as without Pacemaker.
 func (r request) withPacemaker(ctx context.Context) (op.Answer, error) {
+	isStopOrStart := r.Kind == core.RequestStop || r.Kind == core.RequestStart
+	if isStopOrStart && event.PlanOf(r.By) == event.PlanPower {
+		return r.CommitAndFollow(ctx)
+	}
 	state := r.Server.Cluster.State()
 	switch r.Kind {
 	case core.RequestSwitchover, core.RequestStop, core.RequestStart, core.RequestRestart:

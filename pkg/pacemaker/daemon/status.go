@@ -71,6 +71,18 @@ func disabled(r crm.Resource) string {
 	return slices.Concat(r.Parents, []string{r.ID})[0]
 }
 
+// resourcesOf returns the resources that a service has in either style.
+func resourcesOf(service core.ServiceName) []string {
+	return []string{setup.Volume(service), setup.FileSystem(service), setup.Container(service)}
+}
+
+// isDisabled reports whether an operator has stopped a service in Pacemaker. keepone's State does not show that.
+func isDisabled(s crm.Status, service core.ServiceName) bool {
+	return slices.ContainsFunc(s.Resources, func(r crm.Resource) bool {
+		return slices.Contains(resourcesOf(service), r.ID) && disabled(r) != ""
+	})
+}
+
 // online returns the other members that are online.
 func online(state core.State, self core.NodeName) []core.NodeName {
 	return slices.DeleteFunc(state.NodeNames(), func(name core.NodeName) bool {
@@ -102,7 +114,7 @@ func resourceOf(s crm.Status, service core.ServiceName) (crm.Role, error) {
 func waitsForFence(s crm.Status) error {
 	for _, n := range s.Nodes {
 		if n.Unclean {
-			return api.Refuse("Pacemaker waits until %[1]s is fenced and starts no service until then: `keepone fence list` shows the fence. "+
+			return api.Refuse("Pacemaker waits until %[1]s is fenced and starts no service until then: `keepone status` shows what the fence waits for. "+
 				"If %[1]s is certainly off, run `keepone fence confirm %[1]s` and `stonith_admin --confirm %[2]s`", n.Name, n.Host)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // Differs lists how a live CIB differs from the setup, the worst differences first. Additional
@@ -23,7 +25,7 @@ func (s Setup) Differs(live CIB) []string {
 	}
 	d.constraints(live.Constraints)
 	d.levels(live.Levels)
-	d.values("cluster: property", s.CIB.Properties, live.Properties)
+	d.values("cluster: property", "pcs property set", s.CIB.Properties, live.Properties)
 	if fatal, set := value(live.Properties, fatalStarts); set && truth(fatal) == "false" {
 		d.say("cluster: property %s is false, as earlier versions of keepone set it: your other resources stay on a node where they can't start. "+
 			"Unless you want that, run: pcs property unset %[1]s", fatalStarts)
@@ -87,34 +89,49 @@ func (d *differ) primitive(want Primitive) {
 		d.say("%s is a %s: it must be a %s", what, have.agent(), want.agent())
 		return
 	}
-	d.values(what+": parameter", want.Params, have.Params)
-	d.values(what+": option", want.Meta, have.Meta)
+	update := "pcs resource update " + want.ID
+	if want.Class == "stonith" {
+		update = "pcs stonith update " + want.ID
+	}
+	d.values(what+": parameter", update, want.Params, have.Params)
+	d.values(what+": option", "pcs resource meta "+want.ID, want.Meta, have.Meta)
 	for _, o := range want.Ops {
 		d.operation(what, o, have.Ops)
 	}
 }
 
-// values compares the values that the setup defines, and ignores all others.
-func (d *differ) values(what string, want, have []Set) {
+// values compares the values that the setup defines, and ignores all others. command sets such a value.
+func (d *differ) values(what, command string, want, have []Set) {
 	for _, s := range want {
 		for _, p := range s.Pairs {
-			got, ok := value(have, p.Name)
-			switch {
-			case !ok && p.Name == privilege:
-				d.say("%s %s is not set: it must be %s, or the BMC refuses a user that has no higher privilege", what, p.Name, p.Value)
-			case !ok:
-				d.say("%s %s is not set: it must be %s", what, p.Name, p.Value)
-			case p.Name == privilege && got == "administrator": // set by an operator whose BMC user has it
-			case p.Name == hostList && sameNode(got, p.Value):
-			case p.Name == mountOptions:
-				if lacks := lacking(got, p.Value); lacks != "" {
-					d.say("%s %s is %s: it must contain %s as well", what, p.Name, got, lacks)
-				}
-			case !same(got, p.Value):
-				d.say("%s %s is %s: it must be %s", what, p.Name, got, p.Value)
+			got, isSet := value(have, p.Name)
+			if problem, correct := compareValue(p.Name, p.Value, got, isSet); problem != "" {
+				d.say("%s %s %s. Run `%s %s`", what, p.Name, problem, command, shell.QuoteIfNeeded(p.Name+"="+correct))
 			}
 		}
 	}
+}
+
+// compareValue returns what is wrong with a live value, or "", and the value that corrects it.
+func compareValue(name, want, got string, isSet bool) (problem, correct string) {
+	switch {
+	case !isSet && name == privilege:
+		return fmt.Sprintf("is not set: it must be %s, or the BMC refuses a user that has no higher privilege", want), want
+	case !isSet && name == spareVMs:
+		return "is not set, so a node is powered off with its VMs after seconds without a network. To keep that, set it to 0 instead of 1", want
+	case !isSet:
+		return "is not set: it must be " + want, want
+	case name == spareVMs && truth(got) != "":
+	case name == privilege && got == "administrator": // set by an operator whose BMC user has it
+	case name == hostList && sameNode(got, want):
+	case name == mountOptions:
+		if lacks := lacking(got, want); lacks != "" {
+			return fmt.Sprintf("is %s: it must contain %s as well", got, lacks), got + "," + lacks
+		}
+	case !same(got, want):
+		return fmt.Sprintf("is %s: it must be %s", got, want), want
+	}
+	return "", ""
 }
 
 // mountOptions is the parameter of ocf:heartbeat:Filesystem for the options of mount.
@@ -206,7 +223,7 @@ func (d *differ) group(want Group) {
 		d.say("group %s is missing", want.ID)
 		return
 	}
-	d.values("group "+want.ID+": option", want.Meta, have.Meta)
+	d.values("group "+want.ID+": option", "pcs resource meta "+want.ID, want.Meta, have.Meta)
 	var members, wanted []string
 	for _, p := range have.Primitives {
 		members = append(members, p.ID)
@@ -235,7 +252,7 @@ func (d *differ) clone(want Clone) {
 	case have.Primitive.ID != want.Primitive.ID:
 		d.say("clone %s contains %s: it must contain %s", want.ID, dash(have.Primitive.ID), want.Primitive.ID)
 	}
-	d.values("clone "+want.ID+": option", want.Meta, have.Meta)
+	d.values("clone "+want.ID+": option", "pcs resource meta "+want.ID, want.Meta, have.Meta)
 }
 
 func dash(text string) string {

@@ -66,25 +66,30 @@ func TestDiffers(t *testing.T) {
 			"resource fs-one: operation stop has no on-fail=ignore",
 		}},
 		{"a parameter", []string{`name="service" value="one"`, `name="service" value="two"`}, []string{
-			"resource container-one: parameter service is two: it must be one",
+			"resource container-one: parameter service is two: it must be one. Run `pcs resource update container-one service=one`",
 		}},
 		{"a file system that forgets deletions", []string{`data_err=abort,noatime,dirsync"`, `data_err=abort,noatime"`}, []string{
-			"resource fs-one: parameter options is errors=remount-ro,data_err=abort,noatime: it must contain dirsync as well",
+			"resource fs-one: parameter options is errors=remount-ro,data_err=abort,noatime: it must contain dirsync as well. Run `pcs resource update fs-one options=errors=remount-ro,data_err=abort,noatime,dirsync`",
 		}},
 		{"more mount options, in another order", []string{`"errors=remount-ro,data_err=abort,noatime,dirsync"`, `"dirsync,nodev,noatime,data_err=abort,errors=remount-ro"`}, nil},
 		{"a property", []string{`name="stonith-enabled" value="true"`, `name="stonith-enabled" value="false"`}, []string{
-			"cluster: property stonith-enabled is false: it must be true",
+			"cluster: property stonith-enabled is false: it must be true. Run `pcs property set stonith-enabled=true`",
 		}},
+		{"a fence device of version 0.4", []string{`name="spare_vms"`, `name="verbose"`}, []string{
+			"resource fence-keepone: parameter spare_vms is not set, so a node is powered off with its VMs after seconds without a network. " +
+				"To keep that, set it to 0 instead of 1. Run `pcs stonith update fence-keepone spare_vms=1`",
+		}},
+		{"a fence at once, by choice", []string{`name="spare_vms" value="1"`, `name="spare_vms" value="0"`}, nil},
 		{"an earlier setup", []string{
-			`name="no-quorum-policy" value="stop"/>`, `name="no-quorum-policy" value="stop"/><nvpair id="x" name="start-failure-is-fatal" value="false"/>`,
+			`name="no-quorum-policy" value="freeze"/>`, `name="no-quorum-policy" value="freeze"/><nvpair id="x" name="start-failure-is-fatal" value="false"/>`,
 			`name="attempts"`, `name="attempt"`,
 		}, []string{
-			"resource container-one: parameter attempts is not set: it must be 3",
+			"resource container-one: parameter attempts is not set: it must be 3. Run `pcs resource update container-one attempts=3`",
 			"cluster: property start-failure-is-fatal is false, as earlier versions of keepone set it: your other resources stay on a node " +
 				"where they can't start. Unless you want that, run: pcs property unset start-failure-is-fatal",
 		}},
 		{"Pacemaker's own default", []string{
-			`name="no-quorum-policy" value="stop"/>`, `name="no-quorum-policy" value="stop"/><nvpair id="x" name="start-failure-is-fatal" value="true"/>`,
+			`name="no-quorum-policy" value="freeze"/>`, `name="no-quorum-policy" value="freeze"/><nvpair id="x" name="start-failure-is-fatal" value="true"/>`,
 		}, nil},
 		{"another agent", []string{`provider="heartbeat" type="Filesystem"`, `provider="heartbeat" type="ZFS"`}, []string{
 			"resource fs-one is a ocf:heartbeat:ZFS: it must be a ocf:heartbeat:Filesystem",
@@ -124,8 +129,8 @@ func TestDiffersInPrivilege(t *testing.T) {
 	for live, want := range map[string][]string{
 		ours: nil,
 		strings.Replace(ours, "operator", "administrator", 1): nil,
-		strings.Replace(ours, "operator", "user", 1):          {"resource bmc-n1: parameter privlvl is user: it must be operator"},
-		"": {"resource bmc-n1: parameter privlvl is not set: it must be operator, or the BMC refuses a user that has no higher privilege"},
+		strings.Replace(ours, "operator", "user", 1):          {"resource bmc-n1: parameter privlvl is user: it must be operator. Run `pcs stonith update bmc-n1 privlvl=operator`"},
+		"": {"resource bmc-n1: parameter privlvl is not set: it must be operator, or the BMC refuses a user that has no higher privilege. Run `pcs stonith update bmc-n1 privlvl=operator`"},
 	} {
 		text := strings.Replace(s.XML(), ours, live, 1)
 		if !strings.Contains(s.XML(), ours) {

@@ -23,9 +23,23 @@ const (
 	// StylePromotable makes the volume a promotable resource, like a DRBD device, with a file system and the
 	// container on top.
 	StylePromotable Style = "promotable"
-	// StyleOne has one resource for the whole service.
+	// StyleOne has one resource for the whole service. It is the recommended one, because it fails over sooner.
 	StyleOne Style = "one"
 )
+
+// StyleOf returns the style in which a CIB contains the services. It returns false if it contains none of them.
+func StyleOf(cib CIB, spec core.Spec) (Style, bool) {
+	primitives := cib.index().primitives
+	for _, svc := range spec.Services {
+		if _, hasVolume := primitives[Volume(svc.Name)]; hasVolume {
+			return StylePromotable, true
+		}
+		if _, hasContainer := primitives[Container(svc.Name)]; hasContainer {
+			return StyleOne, true
+		}
+	}
+	return "", false
+}
 
 // Options are the settings that are not in the cluster document.
 type Options struct {
@@ -53,6 +67,8 @@ const (
 
 	// hostList is the parameter of a fence device that names the nodes that it fences.
 	hostList = "pcmk_host_list"
+	// spareVMs is the parameter of fence_keepone that gives a silent node time to return (I10).
+	spareVMs = "spare_vms"
 	// never is the score that keeps a resource off a node. The fence device of a node must not run
 	// on that node, because many BMCs do not answer their own machine.
 	never = "-INFINITY"
@@ -145,7 +161,8 @@ func (b *builder) host(node core.NodeName) string {
 func (b *builder) properties() {
 	b.cib.Properties = set("cib-bootstrap-options",
 		"stonith-enabled", "true",
-		"no-quorum-policy", "stop",
+		// The services then outlast the reboot of a switch. Their leases stop them if they must (I5).
+		"no-quorum-policy", "freeze",
 		// Pacemaker checks at least this often for failures that have expired.
 		"cluster-recheck-interval", "60s",
 		"stonith-timeout", formatDuration(fenceTimeout))
@@ -342,6 +359,9 @@ func (b *builder) fenceKeepone(id, node string) {
 		params = append(params, "pcmk_host_check", "dynamic-list")
 	} else {
 		params = append(params, hostList, node, "pcmk_host_check", "static-list")
+	}
+	if b.o.PasswordScript == "" { // the second level would power off every node that keepone spares
+		params = append(params, spareVMs, "1")
 	}
 	b.device(id, "fence_keepone", params...)
 }

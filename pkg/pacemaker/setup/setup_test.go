@@ -73,6 +73,8 @@ func TestGolden(t *testing.T) {
 		golden(t, name+".xml", s.XML())
 		golden(t, name+".pcs", s.PCS())
 	}
+	golden(t, "per-node.crm", setups()["per-node"].CRMSh())
+	golden(t, "two-ones.crm", setups()["two-ones"].CRMSh())
 	golden(t, "per-node-removal.pcs", setups()["per-node"].Removal())
 	golden(t, "garage.conf", New(garage(), options(StyleOne)).Corosync.Text())
 	golden(t, "barn.conf", New(barn(), options(StyleOne)).Corosync.Text())
@@ -126,5 +128,16 @@ func TestPacemakerWaitsForARollback(t *testing.T) {
 		if found != len(garage().Services) {
 			t.Errorf("%s: %d operations wait for a rollback:\n%s", style, found, text)
 		}
+	}
+}
+
+func TestStyleOf(t *testing.T) {
+	for _, want := range []Style{StylePromotable, StyleOne} {
+		if got, isKnown := StyleOf(New(barn(), options(want)).CIB, barn()); got != want || !isKnown {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	if got, isKnown := StyleOf(CIB{}, barn()); isKnown {
+		t.Errorf("an empty CIB has the style %q", got)
 	}
 }

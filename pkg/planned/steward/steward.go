@@ -55,6 +55,8 @@ type Steward struct {
 	UPSes                UPSes
 	// Hypervisor runs virsh on this node. Without it the node does not check for VMs before it powers off.
 	Hypervisor libvirt.Exec
+	// Pacemaker is called only while Pacemaker manages the cluster.
+	Pacemaker func() feature.ManagerReading
 
 	isRejectedBy func(context.Context, core.NodeName) bool
 	runsCommand  func() bool
@@ -73,6 +75,7 @@ func Register(d *feature.Daemon) {
 		Machine:              machine{Runner: runner, data: d.File.DataDir},
 	}
 	s.Hypervisor = libvirt.Here
+	s.Pacemaker = func() feature.ManagerReading { return d.Manager.Reading } // another feature sets it
 	s.isRejectedBy = d.Peers.IsRejectedBy
 	s.runsCommand = runner.IsRunning
 	s.Handle()
@@ -89,6 +92,7 @@ func (s *Steward) connect() {
 		s.roll = &roll.Controller{Daemon: d, Machine: s.Machine}
 		s.power = &power.Controller{Daemon: d, Machine: s.Machine, UPSes: s.UPSes, PowerOn: s.PowerOn, PowerOnAfterShutdown: s.PowerOnAfterShutdown}
 		s.power.Hypervisor = s.Hypervisor
+		s.power.Pacemaker = s.Pacemaker
 		s.power.IsRejectedBy = s.isRejectedBy
 		s.power.RunsCommand = s.runsCommand
 	})

@@ -36,6 +36,16 @@ func (s Scheduler) Open(cib []byte, spec core.Spec) (Cluster, error) {
 // DependsOnTime reports whether a forecast can become wrong without a change of the CIB.
 func (c Cluster) DependsOnTime() bool { return c.cib.HasDates() }
 
+// sparesVMs reports whether keepone's fence device gives a silent node time to return.
+func (c Cluster) sparesVMs() bool {
+	for device := range c.cib.Section("resources").All("primitive") {
+		if value := device.Parameter("spare_vms"); device.Attr("type") == core.FenceAgent && value != "" {
+			return !isFalse(value)
+		}
+	}
+	return false
+}
+
 func (c Cluster) services() []core.ServiceName {
 	var names []core.ServiceName
 	for _, service := range c.spec.Services {
@@ -62,7 +72,7 @@ func (c Cluster) Forecast(ctx context.Context, votes corosync.Quorum) (whatif.Ma
 	if err != nil {
 		return whatif.ManagerForecast{}, err
 	}
-	f := whatif.ManagerForecast{Now: whatif.Placements{}}
+	f := whatif.ManagerForecast{Now: whatif.Placements{}, SparesVMs: c.sparesVMs()}
 	for _, service := range c.services() {
 		if f.Now[service], err = c.placeNow(ctx, now, service, votes); err != nil {
 			return whatif.ManagerForecast{}, err
@@ -133,7 +143,7 @@ func (c Cluster) lose(ctx context.Context, now outcome, node core.NodeName, vote
 			placement = whatif.Placement{Cause: loss.NoQuorum, Remedy: restoreVotes}
 		case holder == node && unfenced >= 0:
 			host := now.before.Nodes[unfenced].Host
-			placement = whatif.Placement{Cause: "Pacemaker starts nothing until " + host + " is fenced", Remedy: "`keepone fence list` shows what that fence waits for"}
+			placement = whatif.Placement{Cause: "Pacemaker starts nothing until " + host + " is fenced", Remedy: "bring it back, or run `keepone fence " + now.before.Nodes[unfenced].Name + "`"}
 		case !q.isMet(after):
 			placement, err = c.explainLoss(ctx, q, after)
 		case holder == node:

@@ -3,7 +3,7 @@
     <crm_config>
       <cluster_property_set id="cib-bootstrap-options">
         <nvpair id="cib-bootstrap-options-stonith-enabled" name="stonith-enabled" value="true"/>
-        <nvpair id="cib-bootstrap-options-no-quorum-policy" name="no-quorum-policy" value="stop"/>
+        <nvpair id="cib-bootstrap-options-no-quorum-policy" name="no-quorum-policy" value="freeze"/>
         <nvpair id="cib-bootstrap-options-cluster-recheck-interval" name="cluster-recheck-interval" value="60s"/>
         <nvpair id="cib-bootstrap-options-stonith-timeout" name="stonith-timeout" value="60s"/>
       </cluster_property_set>
@@ -49,6 +49,7 @@
           <nvpair id="fence-keepone-params-pcmk_reboot_timeout" name="pcmk_reboot_timeout" value="60s"/>
           <nvpair id="fence-keepone-params-pcmk_off_timeout" name="pcmk_off_timeout" value="60s"/>
           <nvpair id="fence-keepone-params-pcmk_host_check" name="pcmk_host_check" value="dynamic-list"/>
+          <nvpair id="fence-keepone-params-spare_vms" name="spare_vms" value="1"/>
         </instance_attributes>
         <operations>
           <op id="fence-keepone-monitor" name="monitor" interval="60s" timeout="30s"/>

@@ -81,8 +81,7 @@ func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table
 // Request makes the same request as an operator, and does not wait for the result. The request is refused if its plan has
 // changed since state, because this node may have been stalled while another leader finished the plan.
 func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r op.Request) error {
-	// Pacemaker gets a request before it is committed, so a refusal would leave it half done.
-	if state.Level >= core.LevelPatience && state.Spec.Manager != core.ManagerPacemaker {
+	if state.Level >= core.LevelPatience {
 		r.Basis = core.RowVersion{Table: planned.PowerTable.Name, Key: planned.Key}
 		if event.PlanOf(by) == event.PlanRoll {
 			r.Basis.Table = planned.RollTable.Name

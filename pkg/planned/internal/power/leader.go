@@ -2,6 +2,7 @@ package power
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -37,9 +38,27 @@ func (s *Controller) lead(ctx context.Context, state *core.State) {
 		return
 	}
 	row := planned.CurrentPower(state)
-	e := s.decide(ctx, poll{state: state, view: view, readings: readings, now: s.Cluster.Now(), row: &row, shutdown: row.Order})
+	e := s.decide(ctx, poll{state: s.withDisabledAsStopped(state, row.Order), view: view, readings: readings, now: s.Cluster.Now(), row: &row, shutdown: row.Order})
 	e.Kind = core.EventPower
 	daemon.Put(ctx, s.Daemon, state, planned.PowerTable, row, e)
+}
+
+// withDisabledAsStopped returns a State in which the services that an operator has disabled in Pacemaker are stopped, so that no
+// step waits for their start. The shutdown still makes its own stop, and undoes it.
+func (s *Controller) withDisabledAsStopped(state *core.State, shutdown *planned.Shutdown) *core.State {
+	if state.Spec.Manager != core.ManagerPacemaker || shutdown.Stops() {
+		return state
+	}
+	changed := *state
+	changed.Services = maps.Clone(state.Services)
+	for name, service := range state.Services {
+		isStoppedByShutdown := shutdown != nil && slices.Contains(shutdown.Services, name)
+		if !isStoppedByShutdown && s.Pacemaker().IsDisabled(name) {
+			service.Stopped = true
+			changed.Services[name] = service
+		}
+	}
+	return &changed
 }
 
 // decide changes the row, and returns the event for that change. Its Reason is empty if there is none.

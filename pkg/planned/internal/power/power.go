@@ -19,6 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/nut"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -55,6 +56,8 @@ type Controller struct {
 	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
 	// IsRejectedBy reports whether another node runs, and does not accept this one as a member. It may be nil.
 	IsRejectedBy func(context.Context, core.NodeName) bool
+	// Pacemaker is called only while Pacemaker manages the cluster.
+	Pacemaker func() feature.ManagerReading
 	// RunsCommand reports whether the command of a roll runs on this node. It may be nil.
 	RunsCommand func() bool
 

@@ -39,8 +39,8 @@ func (s *Controller) powerOff(ctx context.Context, c requests.Caller, ask planne
 }
 
 func checkPowerOff(state *core.State, ask planned.PowerOff) error {
-	if state.Spec.Manager == core.ManagerPacemaker {
-		return errors.New("keepone can't stop a cluster that Pacemaker manages: shut all nodes down at the same time")
+	if state.Spec.Manager == core.ManagerPacemaker && state.Level < core.LevelPatience {
+		return errors.New("older versions can't stop a cluster that Pacemaker manages: upgrade all nodes, and run `keepone upgrade finalize`")
 	}
 	if o := planned.CurrentPower(state).Order; o != nil {
 		return fmt.Errorf("the previous shutdown has not finished: %s", o.Doing())

@@ -68,6 +68,9 @@ func (s *Controller) whyAwake(ctx context.Context, p poll, nodes []core.NodeName
 			return "no other node could run " + string(spec.Name)
 		}
 	}
+	if p.state.Spec.Manager == core.ManagerPacemaker && !s.Pacemaker().KeepsQuorumWithout(away) { // unlike Raft it counts every node
+		return "corosync would have no quorum"
+	}
 	return s.WhyNeeded(ctx, p.state, p.view, away)
 }
 

@@ -146,6 +146,9 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	if node := stillInMaintenance(p); node != "" && len(o.Services) > 0 {
 		return step.Wait("%s has not confirmed the end of maintenance mode", node)
 	}
+	if p.state.Maintenance.ManagerSuspended && p.elapsed <= confirmTimeout { // it would take the stop for a failure
+		return step.Wait("Pacemaker is still in maintenance-mode")
+	}
 	if holder := holderToFence(p); holder != "" {
 		if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestFence, Node: holder}); err != nil {
 			return step.WaitFor(err)

@@ -1,0 +1,107 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+)
+
+const (
+	retryPoll = 5 * time.Second
+	// firstRetry is far longer than Pacemaker needs to try another node. It doubles up to lastRetry, because each failing
+	// start delays the recovery of other resources.
+	firstRetry = 20 * time.Second
+	lastRetry  = 5 * time.Minute
+)
+
+// Cleaner reads and removes the failures of Pacemaker's resources.
+type Cleaner interface {
+	ReadStatus(context.Context) (crm.Status, error)
+	Cleanup(ctx context.Context, resource string) error
+}
+
+// Retries has Pacemaker try a service again that it has given up. One failed start excludes a node until failure-timeout,
+// even if the cause has lasted for a second and no other node is left.
+type Retries struct {
+	Replica Replica
+	Tools   Cleaner
+	Log     *slog.Logger
+}
+
+// outage is a time in which a service does not run.
+type outage struct {
+	idleSince time.Time // Pacemaker has done nothing about its failures since then
+	pause     time.Duration
+}
+
+// Lead runs while this node is the leader.
+func (r Retries) Lead(ctx context.Context) {
+	outages := map[core.ServiceName]*outage{}
+	for clock.Pause(ctx, retryPoll) == nil {
+		state := r.Replica.State()
+		if state.Spec.Manager != core.ManagerPacemaker {
+			continue
+		}
+		for _, spec := range state.Spec.Services {
+			switch o := outages[spec.Name]; {
+			case !isDown(state.Services[spec.Name]) || state.Maintenance.On:
+				delete(outages, spec.Name)
+			case o == nil:
+				outages[spec.Name] = &outage{idleSince: clock.Now(ctx), pause: firstRetry}
+			default:
+				r.retryIfDue(ctx, spec.Name, o)
+			}
+		}
+	}
+}
+
+// isDown reports whether a service does not run, although keepone would let it.
+func isDown(service core.Service) bool {
+	isRunning := service.Grant != nil && service.Grant.Phase == core.PhaseRunning
+	return !service.Stopped && !isRunning
+}
+
+func (r Retries) retryIfDue(ctx context.Context, service core.ServiceName, o *outage) {
+	status, err := r.Tools.ReadStatus(ctx)
+	failed := givenUp(status, service)
+	if err != nil || len(failed) == 0 {
+		o.idleSince = clock.Now(ctx)
+		return
+	}
+	if clock.Since(ctx, o.idleSince) < o.pause {
+		return
+	}
+	r.Log.Info("clearing the failures of a service that Pacemaker has given up", "service", string(service), "resources", failed)
+	for _, resource := range failed {
+		if err := r.Tools.Cleanup(ctx, resource); err != nil && ctx.Err() == nil {
+			r.Log.Warn("the failures of a resource can't be cleared", "resource", resource, "err", err)
+		}
+	}
+	o.idleSince = clock.Now(ctx)
+	o.pause = min(2*o.pause, lastRetry)
+}
+
+// givenUp returns the resources of a service that have failures. It returns none while Pacemaker is still at work, or
+// while an operator holds it back. I7: a failed stop must never be forgotten, because the resource may still run.
+func givenUp(s crm.Status, service core.ServiceName) []string {
+	if !s.Quorate || s.Options.MaintenanceMode || waitsForFence(s) != nil {
+		return nil
+	}
+	own := resourcesOf(service)
+	for _, r := range s.Resources {
+		isAtWork := r.Pending != "" || r.Failed || r.Blocked
+		isHeldBack := !r.Managed || disabled(r) != ""
+		if slices.Contains(own, r.ID) && (isAtWork || isHeldBack) {
+			return nil
+		}
+	}
+	return slices.DeleteFunc(own, func(resource string) bool {
+		return !slices.ContainsFunc(s.Failures, func(f crm.Failure) bool { return strings.HasPrefix(f.Operation, resource+"_") })
+	})
+}

@@ -1,0 +1,60 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+)
+
+// failingForever is a Pacemaker whose status never changes.
+type failingForever struct {
+	status   crm.Status
+	began    time.Time
+	cleanups []int // seconds
+}
+
+func (f *failingForever) ReadStatus(context.Context) (crm.Status, error) { return f.status, nil }
+
+func (f *failingForever) Cleanup(context.Context, string) error {
+	f.cleanups = append(f.cleanups, int(time.Since(f.began).Seconds()))
+	return nil
+}
+
+func TestServiceThatPacemakerHasGivenUpIsTriedAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*crm.Status, *core.State)
+		want   []int
+	}{
+		"given up":             {func(*crm.Status, *core.State) {}, []int{25, 65, 145, 305, 605, 905}},
+		"running":              {change: func(_ *crm.Status, s *core.State) { s.Services["one"].Grant.Phase = core.PhaseRunning }},
+		"starting":             {change: func(s *crm.Status, _ *core.State) { s.Resources[0].Pending = "Starting" }},
+		"its stop has failed":  {change: func(s *crm.Status, _ *core.State) { s.Resources[0].Failed = true }},
+		"disabled":             {change: func(s *crm.Status, _ *core.State) { s.Resources[0].TargetRole = "Stopped" }},
+		"unmanaged":            {change: func(s *crm.Status, _ *core.State) { s.Resources[0].Managed = false }},
+		"a fence is pending":   {change: func(s *crm.Status, _ *core.State) { s.Nodes = []crm.Node{{Name: "b", Unclean: true}} }},
+		"another has failures": {change: func(s *crm.Status, _ *core.State) { s.Failures[0].Operation = "container-one2_start_0" }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := newCommitted(t)
+			cluster.state.Spec.Manager = core.ManagerPacemaker
+			tools := &failingForever{began: time.Now(), status: crm.Status{
+				Quorate:   true,
+				Resources: []crm.Resource{{ID: "container-one", Role: "Stopped", Managed: true}},
+				Failures:  []crm.Failure{{Operation: "container-one_start_0", Node: "b"}},
+			}}
+			c.change(&tools.status, &cluster.state)
+			ctx, cancel := context.WithTimeout(t.Context(), 16*time.Minute)
+			defer cancel()
+			Retries{Replica: cluster, Tools: tools, Log: slog.New(slog.DiscardHandler)}.Lead(ctx)
+			if !slices.Equal(tools.cleanups, c.want) {
+				t.Errorf("%s: cleaned up at %v, want %v", name, tools.cleanups, c.want)
+			}
+		})
+	}
+}
