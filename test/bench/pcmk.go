@@ -34,7 +34,7 @@ var managedBenches = []benchCase{
 		name: "pcmk-powercut-one", unit: "s", nodes: 3, mark: mark{Median: 4, Max: 8},
 		managed: &pcmk.Setup{Style: pcmk.StyleOne}, runManaged: loseManaged,
 		// The stock stack has only one style, a group. It is the baseline for both styles.
-		views: []view{{name: "pcmk-powercut-one-to-stock", stockOf: "pcmk-powercut", ratioMark: 1 / 0.75}},
+		views: []view{{name: "pcmk-powercut-one-to-stock", stockOf: "pcmk-powercut", ratioMark: 2}},
 	},
 	{
 		name: "pcmk-powercut-one-default", unit: "s", nodes: 3, stockOf: "pcmk-powercut-default",

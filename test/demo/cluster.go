@@ -20,7 +20,7 @@ func formUnder(ctx context.Context, l *lab.Lab, manager string) (*harness.Cluste
 	case "keepone":
 		return harness.Form(ctx, l)
 	case "pacemaker":
-		m, err := pcmk.Form(ctx, l, pcmk.Setup{Style: pcmk.StylePromotable})
+		m, err := pcmk.Form(ctx, l, pcmk.Setup{Style: pcmk.StyleOne})
 		if err != nil {
 			return nil, err
 		}

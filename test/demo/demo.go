@@ -153,9 +153,9 @@ var plays = map[string]play{
 	},
 	"pacemaker": {
 		"forming the cluster: keepone init, keepone node add, keepone join, keepone volume create; then corosync and Pacemaker " +
-			"with what keepone pacemaker setup prints",
+			"with what keepone pacemaker setup --style one prints. A silent node gets 5 s to return, instead of 60 s",
 		func(ctx context.Context, l *lab.Lab) (troupe, error) {
-			m, err := pcmk.Form(ctx, l, pcmk.Setup{Style: pcmk.StylePromotable})
+			m, err := pcmk.Form(ctx, l, pcmk.Setup{Style: pcmk.StyleOne, Edit: shortPatience})
 			if err != nil {
 				return nil, err
 			}

@@ -15,6 +15,11 @@ import (
 // withPacemaker is the troupe whose service Pacemaker starts.
 type withPacemaker struct{ *pcmk.Managed }
 
+// shortPatience keeps the demo short. Pacemaker starts nothing while keepone waits for a holder that hangs.
+func shortPatience(c *harness.Cluster) {
+	c.Document += "[service.opennebula]\nguests_after = \"5s\"\n"
+}
+
 func (m withPacemaker) keepones() *harness.Cluster { return m.Cluster }
 
 func (m withPacemaker) rejoin(ctx context.Context, _ *lab.Node) error { return m.Recover(ctx) }

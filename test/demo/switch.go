@@ -17,11 +17,7 @@ const demoSwitchTime = 10 * time.Second
 // tellSwitchReboot blocks all ports for a while, and fails if anything restarts. It is the demo's last act, because keepone
 // is more patient with a silent host for minutes afterwards.
 func tellSwitchReboot(ctx context.Context, t harness.Narrator, all troupe, r *demoResult) error {
-	c, isAlone := all.(standalone)
-	if !isAlone {
-		t.Say("the switch is not rebooted, because Pacemaker stops its resources when corosync loses its quorum")
-		return nil
-	}
+	c := all.keepones()
 	if err := c.Recover(ctx); err != nil {
 		return err
 	}

@@ -26,6 +26,18 @@ type Setup struct {
 	System *System        // nil: the front-end starts at once
 	Takes  time.Duration  // if it is far above half a minute
 	Alone  bool           // see lab.Case
+	Form   FormFunc       // nil: Form
+}
+
+// FormFunc forms a cluster with a running service.
+type FormFunc func(context.Context, *lab.Lab, ...Edit) (*Cluster, error)
+
+// OrDefault returns Form instead of nil.
+func (f FormFunc) OrDefault() FormFunc {
+	if f == nil {
+		return Form
+	}
+	return f
 }
 
 // Case returns a case that gets a formed cluster. After the case no storage client may have
@@ -40,7 +52,7 @@ func (k Setup) Case(name string, run func(ctx context.Context, c *Cluster) error
 	return lab.Case{
 		Prepare: before, Name: name, Nodes: k.Nodes, CephSpread: k.Spread, CephTiming: k.Timing, LogWriters: !k.Spread, Limit: limit, Takes: takes, Alone: k.Alone, Needs: Needs,
 		Run: func(ctx context.Context, t *lab.T) error {
-			begin := Form
+			begin := k.Form.OrDefault()
 			if k.Bare {
 				begin = Prepare
 			}

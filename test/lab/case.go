@@ -16,6 +16,7 @@ type Case struct {
 	Nodes      int    // of the lab that Run gets; 0 means 3
 	NoCeph     bool
 	CephSpread bool
+	CephNodes  int
 	CephOnDisk bool
 	CephTiming CephTiming
 	LogWriters bool

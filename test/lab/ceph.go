@@ -65,7 +65,7 @@ func (c *ceph) generateKeys(ctx context.Context) error {
 
 func (c *ceph) count() int {
 	if c.spread {
-		return 3
+		return max(3, c.lab.opts.CephNodes)
 	}
 	return 1
 }

@@ -26,6 +26,7 @@ type Options struct {
 	Bonds        bool       // each machine has two cables to the switch of link 0
 	DefaultPaxos bool       // keep Ceph's default timing of proposals
 	CephTiming   CephTiming // with CephSpread: how soon Ceph notices a lost node
+	CephNodes    int        // with CephSpread: how many nodes have a monitor and an OSD, if more than three
 	CephOnDisk   bool       // the OSDs use BlueStore on a file, so their data survives a power cut of all nodes
 	// SlowBoot: a node that its BMC switches on does not boot until PowerOn is called. Real nodes take
 	// minutes, and the lab's only milliseconds: with its OSD and monitor back so early, Ceph would

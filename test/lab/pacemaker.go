@@ -178,6 +178,14 @@ func (n *Node) StartPacemaker(ctx context.Context) error {
 	return errors.Join(n.Start(ctx, Corosync), n.Start(ctx, Pacemakerd))
 }
 
+// StopPacemaker stops Pacemaker and corosync on a node, if they run there.
+func (n *Node) StopPacemaker(ctx context.Context) error {
+	if n.PID(ctx, Corosync) == 0 {
+		return nil
+	}
+	return errors.Join(n.Stop(ctx, Pacemakerd), n.Stop(ctx, Corosync))
+}
+
 // StopPacemaker stops Pacemaker on all nodes that are on, and then corosync. If a node stopped its
 // corosync earlier, the others could lose quorum while they stop their resources.
 func (l *Lab) StopPacemaker(ctx context.Context) error {

@@ -160,7 +160,7 @@ func move(from, to string) error {
 func runCase(ctx context.Context, ns *Namespaces, args []string) error {
 	return ns.logged(args, func(c Case, log io.Writer) (err error) {
 		l, err := New(ctx, ns, Options{
-			Nodes: c.Nodes, NoCeph: c.NoCeph, CephSpread: c.CephSpread, CephOnDisk: c.CephOnDisk, CephTiming: c.CephTiming, LogWriters: c.LogWriters,
+			Nodes: c.Nodes, NoCeph: c.NoCeph, CephSpread: c.CephSpread, CephNodes: c.CephNodes, CephOnDisk: c.CephOnDisk, CephTiming: c.CephTiming, LogWriters: c.LogWriters,
 			Machines: c.Machines, SlowMotion: c.allowsSlowMotion(), Bonds: c.Bonds, Programs: c.Programs, Log: log,
 		})
 		if err != nil {

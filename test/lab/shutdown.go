@@ -44,8 +44,9 @@ func (l *Lab) ObeyShutdowns(ctx context.Context, returns func(*Node) bool) (stop
 
 // shutDown ends the programs in the order of their units, and then the power.
 func (n *Node) shutDown(ctx context.Context) error {
+	stopped := n.StopPacemaker(ctx)
 	_, err := n.Exec(ctx, "keepone", "service", "stop", "--shutdown", "--yes")
-	return errors.Join(err, n.Stop(ctx, Daemon), n.Stop(ctx, Guard), n.lab.ceph.saveStore(ctx, n), n.PowerCut(ctx))
+	return errors.Join(stopped, err, n.Stop(ctx, Daemon), n.Stop(ctx, Guard), n.lab.ceph.saveStore(ctx, n), n.PowerCut(ctx))
 }
 
 // saveStore ends the OSD of a node in good order. It then writes its memory to the node's disk.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/harness/cloud"
+	"github.com/keepone-ha/keepone/test/harness/pcmk"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -13,8 +14,10 @@ import (
 func Cases() []lab.Case {
 	var cases []lab.Case
 	setup := cloud.Setup{Real: true, Converged: true, Edits: []harness.Edit{harness.WithDefaults}, Takes: 4 * time.Minute}
+	managed := setup
+	managed.Form = pcmk.FormRecommended
 	for _, d := range cloud.Disturbances {
-		cases = append(cases, setup.Case("day/"+d.Name, d.ExpectNoHarm))
+		cases = append(cases, setup.Case("day/"+d.Name, d.ExpectNoHarm), pcmk.WithAgents(managed.Case("pcmk/day-"+d.Name, d.ExpectNoHarm)))
 	}
 	return cases
 }

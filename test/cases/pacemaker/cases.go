@@ -13,7 +13,7 @@ import (
 // Cases returns the cases of this package.
 func Cases() []lab.Case {
 	cases := []lab.Case{
-		pcmk.Setup{Style: pcmk.StylePromotable}.Case("pcmk/fence-alone", fenceAlone),
+		pcmk.Setup{Style: pcmk.StylePromotable, CIB: pcmk.WithoutPatience}.Case("pcmk/fence-alone", fenceAlone),
 		pcmk.Setup{Style: pcmk.StyleOne, Past: true}.Case("pcmk/fence-level-2", fenceLevelTwo),
 		{
 			Name: "pcmk/conformance", Limit: pcmk.CaseLimit, Takes: time.Minute, Needs: pcmk.Needs,
@@ -34,10 +34,12 @@ func Cases() []lab.Case {
 			Run: func(ctx context.Context, t *lab.T) error { return hostNames(ctx, t.Lab) },
 		},
 		pcmk.Setup{Style: pcmk.StylePromotable, Past: true, More: pickyDummy}.Case("pcmk/own-resources", ownResources),
-		pcmk.Setup{Style: pcmk.StylePromotable}.Case("pcmk/split-corosync-other", corosyncWithoutOther),
-		pcmk.Setup{Style: pcmk.StyleOne}.Case("pcmk/split-both", differentMajorities),
+		pcmk.Setup{Style: pcmk.StylePromotable, CIB: pcmk.WithoutPatience}.Case("pcmk/split-corosync-other", corosyncWithoutOther),
+		pcmk.Setup{Style: pcmk.StyleOne, CIB: pcmk.WithoutPatience}.Case("pcmk/split-both", differentMajorities),
+		twoLossesCase(),
 	}
 	for _, style := range pcmk.Styles {
+		cases = append(cases, habitCases(style)...)
 		cases = append(cases,
 			predictionCase(style),
 			pcmk.Setup{Style: style, CIB: quickMonitors, Edit: quickStop}.Case("pcmk/ceph-away-stop-"+style, cephAwayStop),

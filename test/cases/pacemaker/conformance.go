@@ -22,18 +22,7 @@ func conformance(ctx context.Context, l *lab.Lab) error {
 	}
 	// Without resources: ocf-tester calls the agents itself, and the setup is loaded later by its
 	// own commands.
-	seed := lab.SeedCIB(map[string]string{"dc-deadtime": "2s"}, "", "")
-	conf, err := pcmk.CorosyncConf(ctx, c)
-	if err != nil {
-		return err
-	}
-	if err := harness.Contains("corosync.conf", conf, strings.Split(pcmk.Recommended, "\n")); err != nil {
-		return err
-	}
-	if err := l.StartPacemaker(ctx, lab.Pacemaker{Conf: conf, CIB: seed, Manual: true}); err != nil {
-		return err
-	}
-	if err := l.AwaitPacemaker(ctx, harness.FormLimit); err != nil {
+	if err := startEmpty(ctx, c); err != nil {
 		return err
 	}
 	m := &pcmk.Managed{Cluster: c, Style: pcmk.StylePromotable}
@@ -43,6 +32,23 @@ func conformance(ctx context.Context, l *lab.Lab) error {
 		}
 	}
 	return nothingAsserted(m)
+}
+
+// startEmpty starts corosync and Pacemaker without any resource.
+func startEmpty(ctx context.Context, c *harness.Cluster) error {
+	conf, err := pcmk.CorosyncConf(ctx, c)
+	if err != nil {
+		return err
+	}
+	if err := harness.Contains("corosync.conf", conf, strings.Split(pcmk.Recommended, "\n")); err != nil {
+		return err
+	}
+	// A new cluster has this name for its properties.
+	seed := strings.Replace(lab.SeedCIB(map[string]string{"dc-deadtime": "2s"}, "", ""), `id="options"`, `id="cib-bootstrap-options"`, 1)
+	if err := c.StartPacemaker(ctx, lab.Pacemaker{Conf: conf, CIB: seed, Manual: true}); err != nil {
+		return err
+	}
+	return c.AwaitPacemaker(ctx, harness.FormLimit)
 }
 
 // nothingAsserted returns an error if Pacemaker logged a failed assertion because of keepone, for

@@ -46,7 +46,7 @@ var changes = []change{
 	{name: "maintenance mode", script: "crm_attribute --name maintenance-mode --update true"},
 	{name: "unmanaged", script: "crm_resource --resource $top --meta --set-parameter is-managed --parameter-value false"},
 	{name: "no fence device", script: "crm_resource --resource fence-keepone --meta --set-parameter target-role --parameter-value Stopped"},
-	{name: "frozen without quorum", script: "crm_attribute --name no-quorum-policy --update freeze"},
+	{name: "stopped without quorum", script: "crm_attribute --name no-quorum-policy --update stop"},
 	{name: "Pacemaker stopped", stops: []lab.Program{lab.Pacemakerd}},
 	{name: "corosync stopped", stops: []lab.Program{lab.Pacemakerd, lab.Corosync}},
 }
@@ -119,10 +119,7 @@ func (t *trial) run(ctx context.Context) error {
 // makeChanges makes one to three different changes that leave the service where it is.
 func (t *trial) makeChanges(ctx context.Context, holder *lab.Node) error {
 	others := t.Others(holder)
-	variables := "movable=container-one top=container-one role="
-	if t.Style == pcmk.StylePromotable {
-		variables = "movable=rbd-one-clone top=group-one role=--promoted"
-	}
+	variables := resourceVariables(t.Style)
 	drawn := t.rng.Perm(len(changes))[:1+t.rng.IntN(3)]
 	slices.Sort(drawn) // a stop comes last
 	stopped := others[t.rng.IntN(2)]

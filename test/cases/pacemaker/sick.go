@@ -93,14 +93,12 @@ func recovers(ctx context.Context, m *pcmk.Managed, bad func(context.Context, ha
 func quickFailures(cib string) string {
 	return strings.NewReplacer(
 		`name="migration-threshold" value="3"`, `name="migration-threshold" value="1"`, `name="attempts" value="3"`, `name="attempts" value="2"`,
-		`name="failure-timeout" value="600s"`, `name="failure-timeout" value="3s"`,
-		`name="cluster-recheck-interval" value="60s"`, `name="cluster-recheck-interval" value="2s"`,
 	).Replace(cib)
 }
 
 // failedStart: the container's configuration needs something that no node has, so every start
-// fails. Each node is tried twice. When all have failed, the service is tried again after the
-// failures have expired.
+// fails. Each node is tried twice. When all have failed, keepone has Pacemaker try again, long before
+// the failures would expire.
 func failedStart(ctx context.Context, m *pcmk.Managed) error {
 	const wanted = "/var/lib/keepone/wanted"
 	before, err := m.Stand(ctx)
@@ -117,19 +115,21 @@ func failedStart(ctx context.Context, m *pcmk.Managed) error {
 	if err := m.CRM(ctx, before.Node, "sh", "-c", script); err != nil {
 		return err
 	}
-	if err := harness.Await(ctx, pcmk.Bound, "a failed start on two nodes", func() error {
+	if err := harness.Await(ctx, pcmk.Bound, "two failed starts on each node", func() error {
 		events, err := m.History(ctx, m.AnyUp())
 		if err != nil {
 			return err
 		}
-		failed, twice := map[string]int{}, false
+		failed, twice := map[string]int{}, 0
 		for _, e := range events {
 			if e.Kind == "failed" && e.Service == harness.Service && strings.Contains(e.Reason, "wanted") {
 				failed[e.Node]++
-				twice = twice || failed[e.Node] == 2
+				if failed[e.Node] == 2 {
+					twice++
+				}
 			}
 		}
-		if len(failed) < 2 || !twice {
+		if twice < len(m.Nodes()) {
 			return fmt.Errorf("only so often on each: %v", failed)
 		}
 		return nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/harness/machines"
+	"github.com/keepone-ha/keepone/test/harness/pcmk"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -23,5 +24,8 @@ func Cases() []lab.Case {
 		machines.Setup{Group: machines.Three}.Case("vm/power", harness.Planning(darkMachines)),
 		harness.Setup{}.Case("power/unfit-ups", harness.Planning(unfitUPS)),
 		harness.Setup{Takes: time.Minute}.Case("power/upsmon-waits", harness.Planning(upsmonWaits)),
+		pcmk.WithAgents(harness.Setup{Form: pcmk.FormRecommended, Takes: 2 * time.Minute}.Case("pcmk/battery-low", harness.Planning(lowTwice))),
+		pcmk.WithAgents(harness.Setup{Form: pcmk.FormRecommended, Nodes: 5, Takes: time.Minute}.Case("pcmk/battery-shed", harness.Planning(shedding))),
+		pcmk.WithAgents(harness.Setup{Form: pcmk.FormRecommended, Spread: true, Takes: 2 * time.Minute}.Case("pcmk/power-off", harness.Planning(offByHand))),
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/pcmk"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -16,5 +17,6 @@ func Cases() []lab.Case {
 		harness.Setup{Takes: time.Minute}.Case("roll/new-kernel", harness.Planning(rollWithNewKernel)),
 		harness.Setup{Takes: 2 * time.Minute}.Case("roll/unmovable", harness.Planning(rollWithUnmovableVMs)),
 		harness.Setup{}.Case("roll/no-return", harness.Planning(rollWithoutReturn)),
+		pcmk.WithAgents(harness.Setup{Form: pcmk.FormRecommended, Takes: 2 * time.Minute}.Case("pcmk/roll", harness.Planning(rollWithCommand))),
 	}
 }

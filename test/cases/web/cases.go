@@ -6,6 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/harness/browser"
+	"github.com/keepone-ha/keepone/test/harness/pcmk"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -30,5 +31,6 @@ func Cases() []lab.Case {
 		harness.Setup{}.Case("web/isolated-holder", atNight(isolatedHolder)),
 		harness.Setup{}.Case("web/lost-connection", atNight(lostConnection)),
 		harness.Setup{Bare: true}.Case("web/fifteen-nodes", fifteenNodes),
+		pcmk.WithAgents(harness.Setup{Form: pcmk.FormRecommended, Takes: 2 * time.Minute}.Case("pcmk/page", atNight(underPacemaker))),
 	}
 }

@@ -100,6 +100,7 @@ func (s dayEstate) ShutDown(ctx context.Context, n *lab.Node) error {
 	const guestShutdownTime = 30 * time.Second
 	guest := s.guests[n]
 	return harness.InTurn(
+		func() error { return n.StopPacemaker(ctx) },
 		func() error { _, err := s.Keepone(ctx, n, "service", "stop", "--shutdown", "--yes"); return err },
 		func() error { return errors.Join(n.Stop(ctx, lab.Daemon), n.BlockTraffic(ctx, lab.HostTraffic)) },
 		func() error { return harness.Pass(ctx, guestShutdownTime) },

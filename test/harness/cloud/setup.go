@@ -19,6 +19,7 @@ type Setup struct {
 	Real  bool // see estate
 	Guard bool // the last node is a host without keeponed
 	Edits []harness.Edit
+	Form  harness.FormFunc // nil: without Pacemaker
 
 	Converged  bool          // each node has a monitor and an OSD, with Ceph's default timing
 	LogWriters bool          // see lab.Case
@@ -32,7 +33,7 @@ func (g Setup) Case(name string, run func(context.Context, *Estate) error) lab.C
 		if g.Guard {
 			edits = slices.Insert(edits, 0, WithKVMHost) // first, because it writes a new document
 		}
-		c, err := harness.Form(ctx, t.Lab, edits...)
+		c, err := g.Form.OrDefault()(ctx, t.Lab, edits...)
 		if err != nil {
 			return err
 		}

@@ -48,6 +48,34 @@ type Setup struct {
 	// Clients: the service is in the clients' network
 	Clients bool
 	Row     bool // the case leaves nothing that can't be repaired: it runs on a shared cluster
+	// AtBoot: a node starts corosync and Pacemaker when it boots. It boots in milliseconds, so that can disturb a failover.
+	AtBoot bool
+}
+
+// FormRecommended is a harness.FormFunc for the setup that the manual recommends. Pass its case to WithAgents.
+func FormRecommended(ctx context.Context, l *lab.Lab, edits ...harness.Edit) (*harness.Cluster, error) {
+	m, err := Form(ctx, l, Setup{Style: StyleOne, AtBoot: true, Edit: func(c *harness.Cluster) {
+		for _, edit := range edits {
+			edit(c)
+		}
+	}})
+	if err != nil {
+		return nil, err
+	}
+	return m.Cluster, m.AwaitReady(ctx)
+}
+
+// WithAgents gives a case of another feature the programs and the time that it needs under Pacemaker.
+func WithAgents(c lab.Case) lab.Case {
+	c.Needs = Needs
+	c.Limit = max(c.Limit, CaseLimit)
+	return c
+}
+
+// WithoutPatience changes a CIB, so that Pacemaker fences a lost node at once and stops its resources without a quorum. The
+// setup of version 0.4 did that.
+func WithoutPatience(cib string) string {
+	return strings.NewReplacer(`name="spare_vms" value="1"`, `name="spare_vms" value="0"`, `value="freeze"`, `value="stop"`).Replace(cib)
 }
 
 // Case returns a case that gets a formed cluster with Pacemaker.
@@ -106,8 +134,7 @@ func Form(ctx context.Context, l *lab.Lab, k Setup) (*Managed, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A node of the lab boots in milliseconds. If it joined during a failover, it would disturb it.
-	p := lab.Pacemaker{Totem: k.Totem, CIB: cib, Manual: true}
+	p := lab.Pacemaker{Totem: k.Totem, CIB: cib, Manual: !k.AtBoot}
 	if k.Totem == "" {
 		if p.Conf, err = CorosyncConf(ctx, c); err != nil {
 			return nil, err
