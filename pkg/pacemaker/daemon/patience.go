@@ -22,6 +22,8 @@ const (
 	// rejoinTime is how long corosync and Pacemaker each get to accept a node that is reachable again. It must be well below
 	// the agent's power_timeout, because each request counts it anew.
 	rejoinTime = 15 * time.Second
+	// startTime is how long after a boot's first heartbeat corosync may start, which waits for all of the network.
+	startTime = time.Minute
 	// impactEvery is the pause between two queries of Ceph, each of which reads the locks of all disks.
 	impactEvery = 10 * time.Second
 	// verdictLifetime bridges cluster-recheck-interval, for which Pacemaker pauses after ten failed requests.
@@ -109,7 +111,7 @@ func (h *heldRequest) check(ctx context.Context, state *core.State) (core.Verdic
 		h.record(h.node, core.Verdict{})
 		return core.Verdict{}, api.Refuse("%s is not fenced, because it is back in the cluster", h.node)
 	}
-	return h.awaitRejoin(isMember), nil
+	return h.awaitRejoin(state, isMember), nil
 }
 
 // checkLost asks the gate about a node that corosync has lost.
@@ -131,19 +133,23 @@ func (h *heldRequest) checkLost(ctx context.Context, state *core.State, status c
 	}
 	i.Kind = core.PowerOffOfLiveNode
 	i.NoGain = !isAnyServiceDown(state, status)
-	if wait := h.awaitRejoin(isHeard); !wait.Allows() && !i.NoGain {
+	if wait := h.awaitRejoin(state, isHeard); !wait.Allows() && !i.NoGain {
 		return wait, nil
 	}
 	return core.Gate(state, facts.View, facts.Now, i), nil
 }
 
-// awaitRejoin returns a wait until the node has had a presence for rejoinTime.
-func (h *heldRequest) awaitRejoin(p presence) core.Verdict {
+// awaitRejoin returns a wait until the node has had a presence for rejoinTime, and has finished its boot.
+func (h *heldRequest) awaitRejoin(state *core.State, p presence) core.Verdict {
 	if h.presence != p {
 		h.presence = p
 		h.since = h.Now()
 	}
-	if until := h.since.Add(rejoinTime); h.Now() < until {
+	until := h.since.Add(rejoinTime)
+	if booted := state.Machines[h.node].Booted; booted != 0 && p == isHeard {
+		until = max(until, booted.Add(startTime))
+	}
+	if h.Now() < until {
 		return core.Verdict{Rule: core.RuleAlive, Reason: "it is reachable, and may rejoin the cluster", Until: until}
 	}
 	return core.Verdict{}

@@ -17,7 +17,7 @@ import (
 
 // lostNode is what becomes of the holder b, from the moment at which Pacemaker wants it fenced. A time of 0 means never.
 type lostNode struct {
-	heardAt, memberAt, cleanAt, demandedAt time.Duration
+	heardAt, memberAt, cleanAt, demandedAt, rebootedAt time.Duration
 
 	impact      core.Impact
 	impactTakes time.Duration
@@ -84,6 +84,7 @@ func TestRequestOfPacemakerWaits(t *testing.T) {
 		"it hangs":                         {lostNode{}, isCommitted, 60 * s, ""},
 		"its port opens":                   {lostNode{heardAt: 50 * s, memberAt: 53 * s, cleanAt: 55 * s}, api.CodeRefused, 55 * s, ""},
 		"it returns while Ceph is queried": {lostNode{impactTakes: 20 * s, heardAt: 70 * s, memberAt: 85 * s, cleanAt: 85 * s}, api.CodeRefused, 85 * s, ""},
+		"it boots without corosync":        {lostNode{rebootedAt: 30 * s, heardAt: 30 * s}, isCommitted, 30*s + startTime, ""},
 		"its VMs work":                     {lostNode{impact: working}, api.CodeUnknown, timeout, core.RuleVMsWork},
 		"Ceph does not respond":            {lostNode{impact: core.Impact{Failure: "timeout"}}, api.CodeUnknown, timeout, core.RuleNoResponse},
 		"an administrator fences it":       {lostNode{impact: working, demandedAt: 9 * s}, isCommitted, 9 * s, ""},
@@ -97,6 +98,10 @@ func TestRequestOfPacemakerWaits(t *testing.T) {
 			cluster := newCommitted(t)
 			if c.node.serviceRuns {
 				cluster.state.Services["one"].Grant.Phase = core.PhaseRunning
+			}
+			cluster.state.Machines = nil
+			if c.node.rebootedAt != 0 {
+				cluster.state.Machines = map[core.NodeName]core.Machine{"b": {Booted: cluster.state.Now.Add(c.node.rebootedAt)}}
 			}
 			c.node.began = time.Now()
 			f := cluster.fencing(ipmi.On, false)
