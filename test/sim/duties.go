@@ -168,7 +168,7 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 	if d.manager == nil {
 		return f
 	}
-	if d.n.w.shape.Plans { // only a roll needs it
+	if d.n.w.shape.Plans || d.n.w.openPredictions > 0 { // only a roll and `vm list` need it
 		f.Forecast = by.n.forecast()
 	}
 	if status, err := (tools{by.n}).ReadStatus(ctx); err == nil {

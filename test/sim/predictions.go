@@ -109,7 +109,7 @@ func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.Protection
 			v.within += time.Duration(svc.Phases.Total * float64(time.Second))
 		}
 		if w.managed() {
-			v.within = managedFailover + waitOf(whatIf, isUnplugged)
+			v.within = managedFailover + w.waitOf(whatIf, isUnplugged)
 		}
 		all = append(all, v)
 	}
@@ -118,8 +118,8 @@ func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.Protection
 }
 
 // waitOf returns the announced wait for a machine whose BMC can't show that it is off.
-func waitOf(whatIf report.WhatIf, isUnplugged bool) time.Duration {
-	isSeenOff := !isUnplugged && whatIf.BMC == ""
+func (w *World) waitOf(whatIf report.WhatIf, isUnplugged bool) time.Duration {
+	isSeenOff := !isUnplugged && whatIf.BMC == "" && w.shape.Devices != onlyOutlets
 	if isSeenOff || whatIf.IfSilent == nil {
 		return 0
 	}

@@ -25,8 +25,9 @@ func (c *checks) progress() {
 		img, since := c.w.ceph.images[i], c.down[i]
 		img.watchUpgrade(i)
 		isDown := c.w.listed(i) && !c.w.serves(i)
-		// A lone fault has no excuse, but an earlier upgrade may have failed.
-		mayBeExcused := c.lone == 0 || img.awaitsRollback() || img.needsOperator()
+		// A lone fault has no excuse, but an earlier upgrade may have failed, and Pacemaker waits for a silent node.
+		isSpared := isDown && c.w.shape.SpareVMs && slices.ContainsFunc(c.w.nodes, c.w.isSparedFromPacemaker)
+		mayBeExcused := c.lone == 0 || img.awaitsRollback() || img.needsOperator() || isSpared
 		why := ""
 		if isDown && mayBeExcused {
 			why = c.w.hindrance(i)
