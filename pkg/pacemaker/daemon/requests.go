@@ -206,7 +206,8 @@ func (r request) destinations(ctx context.Context, state core.State, from core.N
 	return names, nil
 }
 
-// stop disables the service's resource, and waits until no node holds the service.
+// stop disables the service's resource, and waits until no node holds the service. It withdraws a stop that Pacemaker has
+// not begun by the timeout, because that would take the service down whenever its obstacle is removed.
 func (r request) stop(ctx context.Context) (op.Answer, error) {
 	status, err := r.crm.ReadStatus(ctx)
 	if err != nil {
@@ -223,7 +224,17 @@ func (r request) stop(ctx context.Context) (op.Answer, error) {
 	if err := r.crm.Enable(ctx, resource.Resource, false); err != nil {
 		return op.Answer{}, err
 	}
-	return r.await(ctx, fmt.Sprintf("%s is stopped and its volume is released", r.Service), func(s core.State) bool { return s.Services[r.Service].Grant == nil })
+	isReleased := func(s core.State) bool { return s.Services[r.Service].Grant == nil }
+	answer, err := r.await(ctx, fmt.Sprintf("%s is stopped and its volume is released", r.Service), isReleased)
+	wasIgnored := err == nil && answer.State == core.RequestFailed && r.running(r.Server.Cluster.State())
+	if !wasIgnored || isDisabled(status, r.Service) {
+		return answer, err
+	}
+	if err := r.crm.Enable(context.WithoutCancel(ctx), resource.Resource, true); err != nil {
+		return op.Answer{}, fmt.Errorf("withdraw the stop of %s, which Pacemaker may still carry out: %w", r.Service, err)
+	}
+	answer.Text = fmt.Sprintf("Pacemaker has not begun to stop %s, so the request is withdrawn: `crm_mon -1` shows what it waits for", r.Service)
+	return answer, nil
 }
 
 // start enables the service's resource, and waits until the service responds. If keepone itself keeps the service

@@ -32,6 +32,7 @@ type managed struct {
 	crm     crm.Status
 	did     []string
 	fails   map[string]error // of Pacemaker's tools, by what they are asked for
+	isIdle  bool             // Pacemaker accepts every change, and acts on none
 }
 
 func newManaged(t *testing.T) *managed {
@@ -112,7 +113,9 @@ func (m *managed) ask(effect func(), format string, args ...any) error {
 	if err := m.fails[text]; err != nil {
 		return err
 	}
-	time.AfterFunc(time.Second, effect)
+	if !m.isIdle {
+		time.AfterFunc(time.Second, effect)
+	}
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
@@ -72,6 +73,24 @@ func TestWithoutTheSchedulerOnlyADrainIsRefused(t *testing.T) {
 			isDrain := ask.Kind == core.RequestDrain
 			if api.IsRefused(err) != isDrain || (len(m.did) == 0) != isDrain {
 				t.Errorf("%s: got %v, and Pacemaker got %q", ask.Kind, err, m.did)
+			}
+		})
+	}
+}
+
+func TestStopThatPacemakerDoesNotBeginIsWithdrawn(t *testing.T) {
+	for targetRole, want := range map[string][]string{
+		"":        {"enable container-one false", "enable container-one true"},
+		"Stopped": {"enable container-one false"}, // an administrator's setting stays
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newManaged(t)
+			m.isIdle = true
+			m.crm.Resources = []crm.Resource{{ID: "container-one", TargetRole: targetRole}}
+			noObstacle := func(scheduler.Request) (whatif.Placement, error) { return whatif.Placement{}, nil }
+			answer, err := m.doWith(noObstacle, op.Request{Kind: core.RequestStop, Service: "one"})
+			if err != nil || answer.State != core.RequestFailed || !slices.Equal(m.did, want) {
+				t.Errorf("target-role %q: got %+v and %v. Pacemaker got %q, want %q", targetRole, answer, err, m.did, want)
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -22,6 +23,8 @@ type question struct {
 	nodes []core.NodeName
 	// original is the CIB before a request, or nil. What the request has changed is no cause.
 	original *cibxml.Element
+	// unexplained is the cause if no setting is one. The default is for a goal that a service runs.
+	unexplained string
 }
 
 // setting is a part of the CIB that can keep a resource from running or moving.
@@ -43,7 +46,7 @@ func (s Scheduler) explain(ctx context.Context, q question, o outcome) (whatif.P
 		causes = search.minimize(ctx, nil, suspects)
 	}
 	if search.err != nil || len(causes) == 0 {
-		return whatif.Placement{Cause: "Pacemaker's scheduler finds no node for it"}, search.err
+		return whatif.Placement{Cause: cmp.Or(q.unexplained, "Pacemaker's scheduler finds no node for it")}, search.err
 	}
 	var commands []string
 	for _, cause := range causes {

@@ -35,6 +35,7 @@ func (c Cluster) Obstacle(ctx context.Context, r Request) (whatif.Placement, err
 		q.nodes = c.nodesFor(r.Service, "")
 		q.isMet = func(o outcome) bool { return o.nodeOf(r.Service) != "" }
 	case core.RequestStop:
+		q.unexplained = "its scheduler plans no stop: `crm_mon -1` shows the state of the resources"
 		q.isMet = func(o outcome) bool { return o.nodeOf(r.Service) == "" && !o.isPromoted(r.Resource, r.Service) }
 	default:
 		return whatif.Placement{}, fmt.Errorf("ask Pacemaker's scheduler: unknown request %q", r.Kind)
