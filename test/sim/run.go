@@ -225,6 +225,8 @@ func (w *World) pacemakers() string {
 			return "Pacemaker does not run on " + string(n.name)
 		case len(n.view) != len(w.nodes):
 			return string(n.name) + " is not in the membership of all nodes"
+		case n.hanging > 0: // the present DC may know nothing of that action
+			return "a resource agent hangs on " + string(n.name)
 		case !c.leads:
 			continue
 		}
