@@ -91,7 +91,13 @@ func (s *Controller) wakeNodes(ctx context.Context, p poll) step.Result {
 // awaitsLateNode reports whether the step wake continues past its timeout, for a node that powered off during that
 // step. No later step powers nodes on, and the outlets of that node are cycled only after shutdownTime.
 func awaitsLateNode(p poll) bool {
-	if p.shutdown.Step != planned.StepWake || p.elapsed >= 2*wakeTimeout {
+	if p.shutdown.Step != planned.StepWake {
+		return false
+	}
+	if p.elapsed < offTimeout && isAboutToLoseQuorum(p) {
+		return true
+	}
+	if p.elapsed >= 2*wakeTimeout {
 		return false
 	}
 	for name, boot := range p.shutdown.Off {
@@ -102,6 +108,18 @@ func awaitsLateNode(p poll) bool {
 		}
 	}
 	return false
+}
+
+// isAboutToLoseQuorum reports whether the quorum depends on nodes that are still shutting down. I9: the other nodes power
+// them on without a leader only while the step wake lasts.
+func isAboutToLoseQuorum(p poll) bool {
+	var leaving []core.NodeName
+	for name, boot := range p.shutdown.Off {
+		if p.view.Nodes[name].BootID == boot && p.view.CanVote(name) {
+			leaving = append(leaving, name)
+		}
+	}
+	return !p.view.KeepsQuorumWithout(leaving...)
 }
 
 // awaitCeph is the step ceph. It waits for the OSDs that the shutdown has stopped, and removes their flags. The services
