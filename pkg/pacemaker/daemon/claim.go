@@ -80,6 +80,8 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 		return false, "", api.Refuse("this node is drained: run `keepone undrain %s` to allow services on it", n.Name)
 	case !ours && n.hasOutdatedVolume(g, ask):
 		return false, "", api.Refuse("%s has moved to %s, so its container can't start on the volume that is still mapped here", ask.Service, g.Node)
+	case g == nil && state.Maintenance.On && service.Stopped: // as in a shutdown, which a pending start would hold up
+		return false, "", api.Refuse("keepone has stopped %s, and maintenance mode is on", ask.Service)
 	case g == nil && state.Maintenance.On:
 		return false, "waiting for permission to start: maintenance mode is on, so no service starts until it is turned off", nil
 	case g == nil && service.Blocked != "":

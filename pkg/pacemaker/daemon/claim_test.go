@@ -106,6 +106,26 @@ func TestClaimOnADrainedNode(t *testing.T) {
 	}
 }
 
+// Pacemaker does not exit while a claim waits, so the nodes would use up their batteries.
+func TestClaimDoesNotHoldUpAShutdown(t *testing.T) {
+	for name, c := range map[string]struct{ isStopped, isInMaintenance, isRefused bool }{
+		"the shutdown has stopped the service": {true, true, true},
+		"the start is about to undo that stop": {true, false, false},
+		"maintenance mode alone":               {false, true, false},
+	} {
+		n, _ := standing(t, nil)
+		state := core.State{
+			Spec:        eligible("a"),
+			Maintenance: core.Maintenance{On: c.isInMaintenance},
+			Services:    map[core.ServiceName]core.Service{"one": {Stopped: c.isStopped}},
+		}
+		met, _, err := n.claimMet(state, pacemaker.Claim{Service: "one"})
+		if met || api.IsRefused(err) != c.isRefused {
+			t.Errorf("%s: met %t, %v", name, met, err)
+		}
+	}
+}
+
 // neverCurrent is the daemon of a node that was removed from the cluster.
 type neverCurrent struct{ Daemon }
 
