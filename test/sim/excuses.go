@@ -58,6 +58,7 @@ var (
 	excuseMayBeBooting     = newExcuse("Pacemaker waits for the fence of a node that keepone does not switch off so soon after an outage", limitGate)
 	excuseDistrustedDevice = newExcuse("Pacemaker waits for the fence of a node whose device has lied, and can't show that it is repaired", limitProof)
 	excuseUnfenceable      = newExcuse("Pacemaker waits for the fence of a lost node whose devices do not work", limitProof)
+	excuseOnAgain          = newExcuse("Pacemaker waits for the fence of a node that was off, and is on again without heartbeats", limitGate)
 	excuseSparedNode       = newExcuse("Pacemaker waits for the fence of a node that keepone spares", limitGate)
 	excuseNoCandidate      = newExcuse("no node could take it", limitTarget)
 	excuseNoProof          = newExcuse("nothing can prove that its holder is gone", limitProof)

@@ -138,6 +138,8 @@ func (w *World) pacemakerExcuse(i int) excuse {
 		return excuseOtherStart
 	case slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
 		return excuseMayBeBooting
+	case slices.ContainsFunc(w.nodes, w.isOnAgain):
+		return excuseOnAgain
 	case slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.power && w.isDistrusted(n) }):
 		return excuseDistrustedDevice
 	case slices.ContainsFunc(w.nodes, w.blocksPacemaker):
@@ -148,6 +150,16 @@ func (w *World) pacemakerExcuse(i int) excuse {
 	return ""
 }
 
+// isOnAgain reports whether the BMC of a node that Pacemaker has lost has reported off and then on. keepone leaves such a node to
+// the operator, who may be working at its console.
+func (w *World) isOnAgain(lost *node) bool {
+	return w.raft.newest().Refutation(core.View{}, lost.name) == core.RefutedByPower && w.isUncleanForPacemaker(lost)
+}
+
+func (w *World) isUncleanForPacemaker(lost *node) bool {
+	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.alive() && n.pcmk != nil && n.quorate() && n.pcmk.isUnclean(lost) })
+}
+
 // blocksPacemaker reports whether Pacemaker has lost a node that nothing can fence. It starts nothing then, unless the cluster
 // document lets it accept a storage proof.
 func (w *World) blocksPacemaker(lost *node) bool {
@@ -156,7 +168,7 @@ func (w *World) blocksPacemaker(lost *node) bool {
 	if acceptsStorageProof || w.devicesWork(lost) {
 		return false
 	}
-	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.alive() && n.pcmk != nil && n.quorate() && n.pcmk.isUnclean(lost) })
+	return w.isUncleanForPacemaker(lost)
 }
 
 // isSparedFromPacemaker reports whether a daemon holds back the fence of a node that corosync has really lost. That is no excuse
