@@ -45,7 +45,10 @@ func drawPrediction(rng *rand.Rand, shape Shape) Episode {
 			e.Acts = append(e.Acts, a)
 			lost.Where = "leader" // of two members, only the leader votes
 		}
-		lost.At = noticeTime
+		lost.At = max(lost.At, noticeTime)
+		if a.Command == "bmc-dead" || a.Command == "outlet-dead" {
+			lost.At = deviceNoticeTime
+		}
 	}
 	e.Acts = append(e.Acts, lost)
 	slices.SortStableFunc(e.Acts, func(a, b Act) int { return cmp.Compare(a.At, b.At) })

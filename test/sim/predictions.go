@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -20,8 +21,10 @@ const (
 	managedFailover = 45 * time.Second
 	// warningTime is how long a service or VM that was predicted to stay down is watched.
 	warningTime = 25 * time.Second
-	// noticeTime is longer than keepone needs to notice a lasting fault: a test of each BMC, and its report.
+	// noticeTime is longer than keepone needs to notice a lasting fault, except that of a fence device.
 	noticeTime = 45 * time.Second
+	// deviceNoticeTime lets the check of every node time out, after its longest pause, and be reported.
+	deviceNoticeTime = deviceCheckEvery*3/2 + fence.CallTimeout + 5*time.Second
 )
 
 // Predictions counts the verdicts about services and VMs that were compared with the outcome.
