@@ -21,6 +21,7 @@ const (
 
 // session is the ssh process of a driver.
 type session struct {
+	g      *guest
 	front  frontEnd      // it ends with this container
 	opens  time.Duration // before that there is no process to kill
 	killed bool
@@ -80,13 +81,19 @@ func (c *cloud) busyThreads() int {
 	return busy
 }
 
+// hasDriver reports whether a driver of the running front-end works on a VM.
+func (c *cloud) hasDriver(g *guest) bool {
+	isAtWork := func(s *session) bool { return s.g == g && s.front == c.front() }
+	return slices.ContainsFunc(c.hosts, func(h *cloudHost) bool { return slices.ContainsFunc(h.sessions, isAtWork) })
+}
+
 func (h *cloudHost) endSession(s *session) {
 	h.sessions = slices.DeleteFunc(h.sessions, func(other *session) bool { return other == s })
 }
 
 // runDriver is drive for an operation that has got a thread. turn is that of the VM when the operation began.
 func (c *cloud) runDriver(g *guest, turn int, h *cloudHost, job driverJob) {
-	s := &session{front: c.front(), opens: c.w.now + min(job.after, driverStart)}
+	s := &session{g: g, front: c.front(), opens: c.w.now + min(job.after, driverStart)}
 	h.sessions = append(h.sessions, s)
 	c.w.say("%s is %s: a driver logs in to %s", g.name(), g.stateName(), h.n.name)
 	until := c.w.now + loginPatience

@@ -99,7 +99,8 @@ func (c *cloud) mend() {
 	}
 	var named func(*guest) bool
 	for _, g := range c.vms {
-		if c.isSettled(g) {
+		awaitsDriver := g.terminated && c.hasDriver(g) // OpenNebula terminates no VM that is booting
+		if c.isSettled(g) || awaitsDriver {
 			continue
 		}
 		if named == nil {
