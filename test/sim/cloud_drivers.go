@@ -25,6 +25,7 @@ type session struct {
 	front  frontEnd      // it ends with this container
 	opens  time.Duration // before that there is no process to kill
 	killed bool
+	killer *daemon // the run of keeponed, which may have exited when the driver notices the kill
 }
 
 // drive lets a driver log in to a host, and do its work there after a delay. done gets the result, unless the VM has
@@ -116,7 +117,7 @@ func (c *cloud) runDriver(g *guest, turn int, h *cloudHost, job driverJob) {
 			}
 		case s.killed && (c.muteDrivers || c.w.chance(0.5)):
 			c.w.say("the driver of %s never responds", g.name())
-			g.loginKilledBy = front.n.daemon
+			g.loginKilledBy = s.killer
 		default:
 			ok := !failed && job.work(h.n)
 			if g.turn == turn {
@@ -141,6 +142,7 @@ func (c *cloud) endLogins(on *node, h *cloudHost) int {
 	for _, s := range h.sessions {
 		if s.front == c.front() && s.front.n == on && s.opens <= c.w.now && !s.killed {
 			s.killed = true
+			s.killer = on.daemon
 			found++
 		}
 	}
