@@ -108,13 +108,17 @@ func (w *World) resources() []string {
 	return ids
 }
 
-// clear removes every change that operators made.
-func (c *conf) clear() {
-	c.maintenance = false
+// takeBack removes every change, except those of keepone's maintenance mode and of its operations in progress.
+func (c *conf) takeBack(w *World) {
+	state := w.raft.newest()
+	c.maintenance = c.maintenance && state.Maintenance.On
 	clear(c.standby)
 	clear(c.unmanaged)
-	clear(c.stopped)
 	clear(c.moves)
+	maps.DeleteFunc(c.stopped, func(resource string, _ bool) bool {
+		_, isBusy := state.Excluding(w.serviceOf(resource), core.OperationMove, "")
+		return !isBusy
+	})
 }
 
 // ordered returns the service that a resource of an operator's order belongs to, and the name that

@@ -337,7 +337,7 @@ func (w *World) undoRequests() {
 	}
 	for _, n := range w.nodes {
 		if w.managed() {
-			n.configure((*conf).clear)
+			n.configure(func(c *conf) { c.takeBack(w) })
 		}
 		if s.Nodes[n.name].Standby && planless && w.isAdvised("keepone undrain %s", n.name) {
 			w.ask(core.AddRequest{RequestKind: core.RequestUndrain, Node: n.name})
