@@ -36,8 +36,13 @@ func (n *node) configure(f func(*conf)) {
 	if n.pcmk == nil {
 		return
 	}
-	made := n.cib.change(f)
+	base := n.cib
+	if due := n.pcmk.dueCIB; due != nil && due.version > base.version { // corosync puts concurrent changes in one order
+		base = due
+	}
+	made := base.change(f)
 	for _, m := range n.peers() {
+		m.pcmk.dueCIB = made
 		n.w.on(m, n.w.between(time.Millisecond, 20*time.Millisecond), func() { m.adopt(made) })
 	}
 }

@@ -36,7 +36,8 @@ type pacemakerd struct {
 	held    time.Duration                  // no fence starts before this time
 	busy    int                            // running actions
 
-	shutsDown bool // with its node
+	shutsDown bool  // with its node
+	dueCIB    *conf // the last change that was sent to this node, which may not have arrived
 }
 
 // attributeSet are the attributes of one node, each with the number of its change.
