@@ -14,7 +14,7 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 		return d.answerStandaloneHost(r)
 	}
 	f, ordered := d.fenceFor(r)
-	proof, off := d.s.lastNodeProof(r.BootID)
+	_, off := d.s.lastNodeProof(r.BootID)
 	sign := d.s.evidenceOfRunning(d.v, r.Node)
 	// Heartbeats may still arrive for a moment after the power-off was ordered.
 	goingDown := ordered && d.s.isGoingDown(f, d.now)
@@ -28,10 +28,6 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 		return RequestOpen, "waits: the leader is new and has not received heartbeats from every node yet"
 	case d.v.Nodes[r.Node].Live != LiveDown:
 		return RequestOpen, fmt.Sprintf("waits until %s is down or sends heartbeats again", r.Node)
-	case off && proof.At <= r.At && d.s.refutationOf(d.v, r.Node, proof, d.now) == RefutedByPower:
-		// I3: it may run virtual machines again, and its boot is not known
-		return refuseHostFence(r, fmt.Sprintf("it was fenced before, and its BMC has reported on since. It may be booting. "+
-			"If it stays silent, start keepone-guard there. If it is off: `keepone fence confirm %s`", r.Node))
 	case !off && d.requestThrottled(r) != "":
 		// I10: the request must not stay open, because the front-end's checks would be outdated when the wait expires. The
 		// leader reads the BMC of a silent node anyway.

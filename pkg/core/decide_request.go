@@ -211,6 +211,10 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	case (off || node.State == NodeFenced) && v.isOnlineWithAnother(r.BootID):
 		// I3: the proof is older than the request, and the node has booted again since.
 		return RequestFailed, fmt.Sprintf("%s has just rebooted: request it again", r.Node)
+	case off && !r.byManager() && d.s.refutationOf(d.v, r.Node, p, d.now) == RefutedByPower:
+		// I3: it may run virtual machines again, and its boot is not known. For Pacemaker the daemon reads the BMC again.
+		return RequestRefused, fmt.Sprintf("%s is not fenced: it was fenced before, and its BMC has reported on since. It may be booting. "+
+			"If it stays silent, start keepone-guard there, or power it off at its BMC. If it is off: `keepone fence confirm %[1]s`", r.Node)
 	case off || (node.State == NodeFenced && node.BootID == r.BootID):
 		return RequestDone, fmt.Sprintf("%s was fenced already: %s", r.Node, node.Reason)
 	case node.BootID != r.BootID && !d.awaitsFirstReport(r.Node):

@@ -130,6 +130,7 @@ func TestAnswerToAFence(t *testing.T) {
 	failed := editFence(func(f *Fence) { f.State, f.Note = FenceFailed, "no response" })
 	exhausted := together(failed, inAttempt(maxNodeFenceAttempts))
 	late := elapse(fenceOrderTimeout + 1)
+	onAgainB := commit(SetRow{Table: TableRefutedProofs, Key: "b", Value: RefutedByPower.rowValue()})
 	checkTexts(t, firstAnswer, variants[string]{
 		"in progress":                       expect(stillOpen, operator, order, late),
 		"closed":                            expect("failed: no response", operator, order, func(x *situation) { commit(CloseFence{Fence: x.fence().ID, Reason: "no response"})(x) }),
@@ -146,6 +147,7 @@ func TestAnswerToAFence(t *testing.T) {
 		"proven":                            expect("done: b is fenced", operator, commit(offProofB), lost("b")),
 		"heard after the proof":             expect("failed: b is not fenced: it sent heartbeats", operator, commit(offProofB), elapse(time.Second)),
 		"proven before":                     expect("done: b was fenced already", commit(offProofB), operator, lost("b")),
+		"proven before, and on again":       expect("refused: b is not fenced: it was fenced before", commit(offProofB), onAgainB, operator, lost("b")),
 		"proven before, and heard":          expect(stillOpen, commit(offProofB), operator),
 		"proven before, and booting":        expect("failed: b has just rebooted", commit(offProofB), operator, beatsAs("b", "b2")),
 		"proven before, never heard":        expect("done: b was fenced already", commit(offProofB), operator, lost("b"), beatsAs("b", "")),
