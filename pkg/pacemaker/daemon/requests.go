@@ -206,8 +206,7 @@ func (r request) destinations(ctx context.Context, state core.State, from core.N
 	return names, nil
 }
 
-// stop disables the service's resource, and waits until no node holds the service. It withdraws a stop that Pacemaker has
-// not begun by the timeout, because that would take the service down whenever its obstacle is removed.
+// stop disables the service's resource, and waits until no node holds the service.
 func (r request) stop(ctx context.Context) (op.Answer, error) {
 	status, err := r.crm.ReadStatus(ctx)
 	if err != nil {
@@ -224,10 +223,18 @@ func (r request) stop(ctx context.Context) (op.Answer, error) {
 	if err := r.crm.Enable(ctx, resource.Resource, false); err != nil {
 		return op.Answer{}, err
 	}
+	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
+		return r.awaitStop(ctx, resource, isDisabled(status, r.Service))
+	})
+}
+
+// awaitStop withdraws a stop that Pacemaker has not begun by the timeout, because that would take the service down whenever
+// its obstacle is removed. A resource that was disabled before the request stays so.
+func (r request) awaitStop(ctx context.Context, resource crm.Role, wasDisabled bool) (op.Answer, error) {
 	isReleased := func(s core.State) bool { return s.Services[r.Service].Grant == nil }
 	answer, err := r.await(ctx, fmt.Sprintf("%s is stopped and its volume is released", r.Service), isReleased)
 	wasIgnored := err == nil && answer.State == core.RequestFailed && r.running(r.Server.Cluster.State())
-	if !wasIgnored || isDisabled(status, r.Service) {
+	if !wasIgnored || wasDisabled {
 		return answer, err
 	}
 	if err := r.crm.Enable(context.WithoutCancel(ctx), resource.Resource, true); err != nil {

@@ -96,6 +96,23 @@ func TestStopThatPacemakerDoesNotBeginIsWithdrawn(t *testing.T) {
 	}
 }
 
+func TestStopIsWithdrawnAfterItsCallerHasLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newManaged(t)
+		m.isIdle = true
+		m.crm.Resources = []crm.Resource{{ID: "container-one"}}
+		noObstacle := func(scheduler.Request) (whatif.Placement, error) { return whatif.Placement{}, nil }
+		if _, err := m.doWith(noObstacle, op.Request{Kind: core.RequestStop, Service: "one", NoWait: true}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		if want := []string{"enable container-one false", "enable container-one true"}; !slices.Equal(m.did, want) {
+			t.Errorf("Pacemaker got %q, want %q", m.did, want)
+		}
+	})
+}
+
 func TestSwitchoverSkipsANodeThatPacemakerRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newManaged(t)
