@@ -32,14 +32,6 @@ type LocksDone struct {
 	Failure *worker.Failure `json:",omitempty"`
 }
 
-// Locks reaches the pools of OpenNebula's datastores.
-type Locks interface {
-	Owners(ctx context.Context, images []string) (map[string][]string, error)
-	Blocklist(ctx context.Context, addresses []string) error
-	// Check returns an error if keepone's user may not read one of the pools.
-	Check(ctx context.Context, pools []string) error
-}
-
 // helperLocks implements Locks with a process for each call, which is killed when ctx is done.
 type helperLocks struct {
 	helpers worker.Helpers

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 )
 
 // TestResultOfTheLocksHelper: a helper that fails must not look like disks without locks.
@@ -30,7 +31,7 @@ func TestResultOfTheLocksHelper(t *testing.T) {
 				}
 			}
 			got, err := helperLocks{helpers: worker.Helpers{Binary: helper}}.Owners(t.Context(), []string{"vms/one-1"})
-			if slices.Contains(got["vms/one-1"], "10.0.0.1:0/7") != c.hasOwners || !errorContains(err, c.fails) {
+			if slices.Contains(got["vms/one-1"], "10.0.0.1:0/7") != c.hasOwners || !accesstest.ErrorContains(err, c.fails) {
 				t.Errorf("%v, %v", got, err)
 			}
 		})

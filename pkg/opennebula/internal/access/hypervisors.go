@@ -1,0 +1,52 @@
+package access
+
+import (
+	"context"
+	"errors"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// workDomains is the work of any node: it reports the IDs of the VMs that its hypervisor runs.
+const workDomains = "list-domains"
+
+// Domains queries a hypervisor for its VMs. If node is empty, the front-end logs in to the host.
+func (d *Daemon) Domains(ctx context.Context, service core.ServiceName, node core.NodeName, host string) (libvirt.Domains, error) {
+	if node != "" {
+		return requests.Ask[libvirt.Domains](ctx, d.Server, requests.Caller{Name: "keepone"}, node, workDomains, struct{}{}, func(string) {})
+	}
+	isOneOfMany, err := d.loginPacer.wait(ctx)
+	if err != nil {
+		return nil, err
+	}
+	login := d.Login
+	if isOneOfMany {
+		login = d.loginLowPriority
+	}
+	return libvirt.List(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return login(ctx, service, host, script)
+	}))
+}
+
+func (d *Daemon) domainsHere(ctx context.Context, _ string, _ struct{}, _ func(string)) (libvirt.Domains, error) {
+	return d.ListDomains(ctx)
+}
+
+// WorkListVMs is the work of any node: it reports which VMs of OpenNebula its hypervisor runs.
+const WorkListVMs = "list-vms"
+
+// RunningVMs is the response.
+type RunningVMs struct {
+	VMs  []libvirt.VM
+	None bool // the node has no libvirt
+}
+
+func (d *Daemon) listVMsHere(ctx context.Context, _ string, _ struct{}, _ func(string)) (RunningVMs, error) {
+	vms, err := d.ListVMs(ctx)
+	if errors.Is(err, libvirt.ErrNone) {
+		return RunningVMs{None: true}, nil
+	}
+	return RunningVMs{VMs: vms}, err
+}

@@ -1,0 +1,63 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// ReachLibvirt returns an error if the front-end can't log in to a host and list its VMs.
+func (d *Daemon) ReachLibvirt(ctx context.Context, service core.ServiceName, host string) error {
+	_, err := libvirt.List(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return d.Login(ctx, service, host, script)
+	}))
+	return err
+}
+
+// MaxHostName limits the name of a host, or the output of a command, in a message.
+const MaxHostName = 100
+
+// HostOverSSH implements StorageFences.Remote.
+func (d *Daemon) HostOverSSH(service core.ServiceName, host string) FencedHost {
+	return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return d.Login(ctx, service, host, script)
+	})}
+}
+
+// KilledExit is the exit code of a program that SIGKILL has stopped, as at the end of its container.
+const KilledExit = 137
+
+// LoginNotTried is the error of a login whose ssh did not run to completion. It proves nothing about the host.
+type LoginNotTried struct{ error }
+
+func (e LoginNotTried) Unwrap() error { return e.error }
+
+// Login runs a command on a host of OpenNebula, from the front-end's container.
+func (d *Daemon) Login(ctx context.Context, service core.ServiceName, host, script string) ([]byte, error) {
+	return loginResult(d.FrontEnds.Run(ctx, service, oned.User{}, loginCommand(host, script), nil))
+}
+
+func loginCommand(host, script string) []string {
+	return []string{
+		"runuser", "-u", "oneadmin", "--", "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "LogLevel=ERROR", "--", host, script,
+	}
+}
+
+// loginResult returns the output of a loginCommand, and an error unless it has succeeded.
+func loginResult(code int, out string, err error) ([]byte, error) {
+	switch {
+	case err != nil:
+		return nil, LoginNotTried{err}
+	case code == libvirt.NotFound:
+		return nil, libvirt.ErrNone
+	case code == KilledExit:
+		return nil, LoginNotTried{errors.New("ssh was killed in the front-end")}
+	case code != 0:
+		return []byte(out), fmt.Errorf("log in from the front-end as oneadmin: exit code %d: %s", code, core.Truncate(out, MaxHostName))
+	}
+	return []byte(out), nil
+}

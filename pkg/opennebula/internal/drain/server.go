@@ -1,0 +1,33 @@
+// Package drain migrates the VMs of a node that is drained, and returns its host to use afterwards. It also predicts which
+// VMs can't migrate.
+package drain
+
+import (
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// Server drains hosts for the front-ends of one node.
+type Server struct {
+	*access.Daemon
+
+	evacuations evacuationRecords
+	undrains    undrains
+}
+
+// Handle adds drains and their predictions to the server of requests.
+func (s *Server) Handle() {
+	s.RemovalChecks = append(s.RemovalChecks, s.checkRemoval)
+	s.Remarks = append(s.Remarks, s.remark)
+	requests.Handle(s.Server, opennebula.MethodGuests, api.AccessChange, s.moveGuests)
+	requests.Handle(s.Server, opennebula.MethodReturnHost, api.AccessChange, s.returnHost)
+	requests.Handle(s.Server, opennebula.MethodDomains, api.AccessChange, s.allDomains)
+	requests.Handle(s.Server, opennebula.MethodPredictMigration, api.AccessChange, s.predictMigration)
+	requests.HandleWork(s.Server, workCountGuests, s.countGuestsHere)
+	requests.HandleWork(s.Server, workMoveGuests, s.moveGuestsHere)
+	requests.HandleWork(s.Server, workEnableHost, s.enableHostHere)
+	requests.HandleWork(s.Server, workAllDomains, s.allDomainsHere)
+	requests.HandleWork(s.Server, workPredictMigration, s.predictMigrationHere)
+}

@@ -1,0 +1,41 @@
+// Package hostfence fences the hosts of a front-end, after it has checked that they are lost. It also serves the socket of
+// OpenNebula's host hook, and manages the guards of standalone hosts.
+package hostfence
+
+import (
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// Server fences hosts for the front-ends of one node.
+type Server struct {
+	*access.Daemon
+
+	hostFences hostFences // requested by front-ends here
+	workingVMs workingVMs
+}
+
+// Handle adds the requests about guards and fence devices to the server of requests.
+func (s *Server) Handle() {
+	requests.Handle(s.Server, opennebula.MethodHostGuard, api.AccessChange, s.hostGuard)
+	requests.HandleWork(s.Server, workReachesDevice, s.reachesDeviceHere)
+	requests.HandleWork(s.Server, workHostView, s.hostViewHere)
+}
+
+// Register adds the sockets of the host hook and the storage fences to a daemon.
+func (s *Server) Register(d *feature.Daemon) {
+	d.Loops = append(d.Loops, s.KeepStorageFences) // a node that is cut off may never get a current State
+	d.Impact = s.ImpactOf
+	sockets := &hostSockets{
+		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},
+		handler: func(name core.ServiceName) hostsocket.Handler { return hostRequests{s, name} },
+	}
+	d.WhenCurrent(s.forgetGuards, sockets.run)
+	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnUnconnected.Set(&own.Extra, sockets.unconnected.list()) })
+}

@@ -1,0 +1,60 @@
+package repair
+
+import (
+	"context"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// This file confirms VMs that got a shutdown request from keepone before or during a rollback, and that still run. Their
+// guests may obey late, and keepone starts them again only if their hosts have confirmed them since the rollback (I3).
+
+// doubtfulStoppedVMs returns the doubtful VMs of opennebula.StoppedVMs that OpenNebula lists as active.
+func (r *repair) doubtfulStoppedVMs() []int {
+	turn := r.compared.TurnedBack
+	if turn.Cause == "" { // also while a rollback is only announced, because the database is still the old one
+		return nil
+	}
+	doubtful := opennebula.StoppedOf(&r.facts.State, r.service).DoubtfulAfter(turn.At)
+	var active []int
+	for _, vm := range r.facts.VMs {
+		if vm.State == oned.StateActive && slices.Contains(doubtful, vm.ID) {
+			active = append(active, vm.ID)
+		}
+	}
+	return active
+}
+
+// confirmStopped removes the doubt from those of the VMs that run as OpenNebula lists them.
+func (r *repair) confirmStopped(ctx context.Context, doubtful []int) error {
+	if len(doubtful) == 0 {
+		return nil
+	}
+	if err := r.readMissingDetails(ctx, doubtful); err != nil {
+		return err
+	}
+	var confirmed []int
+	for _, vm := range r.facts.VMs {
+		if slices.Contains(doubtful, vm.ID) && r.compared.RunsAsListed(vm) {
+			confirmed = append(confirmed, vm.ID)
+		}
+	}
+	if len(confirmed) == 0 {
+		return nil
+	}
+	turn := r.compared.TurnedBack.At
+	return r.server.CommitChange(ctx, func(s *core.State) (core.Command, error) {
+		row := opennebula.StoppedOf(s, r.service)
+		if row.IsEmpty() || s.Services[r.service].TurnedBack.At != turn {
+			return nil, nil
+		}
+		row.Doubtful = slices.DeleteFunc(row.DoubtfulAfter(turn), func(vm int) bool { return slices.Contains(confirmed, vm) })
+		row.Turn = turn
+		command, err := opennebula.StoppedVMs.Put(s, string(r.service), row)
+		command.Service = r.service
+		return command, err
+	})
+}

@@ -1,0 +1,50 @@
+// Package setup installs keepone's program, script and hook in a front-end, checks that setup, and watches the drivers, the
+// units and the monitoring of a running front-end.
+package setup
+
+import (
+	"context"
+	"sync"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// Server sets up and checks the front-ends of one node.
+type Server struct {
+	*access.Daemon
+
+	settingUp  sync.Mutex // held while this node changes a front-end's setup
+	monitoring monitoringWatch
+	units      unitWatch
+}
+
+// Handle adds the setup and its checks to the server of requests.
+func (s *Server) Handle() {
+	requests.Handle(s.Server, opennebula.MethodSetup, api.AccessChange, s.setUpFrontEnd)
+	requests.Handle(s.Server, opennebula.MethodCheck, api.AccessRead, s.checkFrontEnd)
+	requests.HandleWork(s.Server, workFrontEndSetup, s.setUpFrontEndHere)
+	requests.HandleWork(s.Server, workFrontEndCheck, s.checkFrontEndHere)
+	requests.HandleWork(s.Server, workCheckUsable, s.checkUsableHere)
+	requests.HandleWork(s.Server, workCheckBridge, s.checkBridgeHere)
+	requests.HandleWork(s.Server, workDrivers, s.driversHere)
+}
+
+// Register adds the watches, and the checks of `keepone doctor`, to a daemon.
+func (s *Server) Register(d *feature.Daemon) {
+	drivers := DriverWatch{record: s.recordDrivers}
+	watchDrivers := func(ctx context.Context) { drivers.Run(ctx, d.BootID, s.Cluster.Watch, s.ExecIn) }
+	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits)
+	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctor})
+	d.Own = append(d.Own, func(own *op.Own) {
+		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())
+		opennebula.OwnUnmonitored.Set(&own.Extra, s.monitoring.unmonitored())
+		opennebula.OwnFailedUnits.Set(&own.Extra, s.units.list())
+	})
+	d.Inspector = s
+}
