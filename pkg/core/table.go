@@ -36,23 +36,36 @@ type Cursor struct {
 
 // Limits of the tables. They are part of level 15: all members must refuse the same commands.
 const (
-	maxTables     = 32
-	maxRows       = 256      // of one table
-	maxName       = 32       // bytes
-	maxKey        = 256      // bytes
-	maxValue      = 32 << 10 // has room for two texts of MaxText, even if each byte is escaped
-	maxTableBytes = 1 << 20  // of all keys and values in all tables
+	maxName = 32  // bytes
+	maxKey  = 256 // bytes
 	// maxUnread replaces maxEvents while a cursor has not passed the oldest events.
 	maxUnread = 1536
 )
 
-// tableLimit returns how many tables a cluster of this level may have.
-func (s *State) tableLimit() int {
-	if s.Level >= levelPatience {
-		return 2 * maxTables
-	}
-	return maxTables
+// tableLimits are the limits that depend on the level.
+type tableLimits struct {
+	tables int
+	rows   int // of one table
+	value  int // bytes
+	total  int // bytes of all keys and values in all tables
 }
+
+var (
+	// A value has room for two texts of MaxText, even if each byte is escaped.
+	firstTableLimits = tableLimits{tables: 32, rows: 256, value: 32 << 10, total: 1 << 20}
+	// A value has room for three lists of 20,000 VMs, and fits into one entry of Raft's log.
+	largeTableLimits = tableLimits{tables: 64, rows: 1024, value: 448 << 10, total: 2 << 20}
+)
+
+func (s *State) tableLimits() tableLimits {
+	if s.Level >= levelPatience {
+		return largeTableLimits
+	}
+	return firstTableLimits
+}
+
+// MaxRowSize returns how many bytes the value of a row may have.
+func (s *State) MaxRowSize() int { return s.tableLimits().value }
 
 // isName reports whether a string is a valid name for a table or a kind of event.
 func isName(text string) bool {
@@ -122,7 +135,7 @@ func (c SetRow) apply(n *nextState) error {
 	if !n.HasTables() {
 		return ErrLevel // a member of an older version does not know the command
 	}
-	if err := c.checkLengths(); err != nil {
+	if err := c.checkLengths(n.MaxRowSize()); err != nil {
 		return err
 	}
 	old, had := n.Tables[c.Table][c.Key]
@@ -136,7 +149,7 @@ func (c SetRow) apply(n *nextState) error {
 	case c.Remove:
 		n.removeRow(c.Table, c.Key)
 	default:
-		if err := c.checkCapacity(n.Tables, n.tableLimit()); err != nil {
+		if err := c.checkCapacity(n.Tables, n.tableLimits()); err != nil {
 			return err
 		}
 		n.putRow(c.Table, c.Key, Row{
@@ -150,7 +163,7 @@ func (c SetRow) apply(n *nextState) error {
 	return nil
 }
 
-func (c SetRow) checkLengths() error {
+func (c SetRow) checkLengths(maxValue int) error {
 	switch {
 	case !isName(string(c.Table)):
 		return fmt.Errorf("%q is not a valid table name: use up to %d lower-case letters, digits and dashes: %w",
@@ -173,7 +186,7 @@ func (c SetRow) hasValidEvent() bool {
 }
 
 // checkCapacity returns an error if the row would exceed a limit of the tables. A row that does not grow is always accepted.
-func (c SetRow) checkCapacity(tables map[TableName]map[string]Row, tableLimit int) error {
+func (c SetRow) checkCapacity(tables map[TableName]map[string]Row, limits tableLimits) error {
 	rows, hasTable := tables[c.Table]
 	old, had := rows[c.Key]
 	growth := len(c.Value) - len(old.Value)
@@ -187,13 +200,13 @@ func (c SetRow) checkCapacity(tables map[TableName]map[string]Row, tableLimit in
 		}
 	}
 	switch {
-	case !hasTable && len(tables) >= tableLimit:
+	case !hasTable && len(tables) >= limits.tables:
 		return fmt.Errorf("there is no room for table %s: the cluster has %d tables already: %w", c.Table, len(tables), ErrRefused)
-	case !had && len(rows) >= maxRows:
+	case !had && len(rows) >= limits.rows:
 		return fmt.Errorf("table %s has %d rows already: remove those that are not needed: %w", c.Table, len(rows), ErrRefused)
-	case growth > 0 && used+growth > maxTableBytes:
+	case growth > 0 && used+growth > limits.total:
 		return fmt.Errorf("there is no room for row %q of table %s: all tables together may have %d bytes: %w",
-			c.Key, c.Table, maxTableBytes, ErrRefused)
+			c.Key, c.Table, limits.total, ErrRefused)
 	}
 	return nil
 }

@@ -47,18 +47,30 @@ func TestSetRow(t *testing.T) {
 }
 
 func TestTableLimits(t *testing.T) {
-	s := testState(t)
+	for level, limits := range map[int]tableLimits{
+		levelPatience - 1: {tables: 32, rows: 256, value: 32 << 10, total: 1 << 20},
+		levelPatience:     {tables: 64, rows: 1024, value: 448 << 10, total: 2 << 20},
+	} {
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
+			s := testState(t)
+			s.Level = level
+			checkTableLimits(t, s, limits)
+		})
+	}
+}
+
+func checkTableLimits(t *testing.T, s State, limits tableLimits) {
 	long := func(n int) string { return strings.Repeat("x", n) }
 	for _, name := range []string{"", "Notes", "a b", long(maxName + 1)} {
 		mustRefuse(t, s, SetRow{Table: TableName(name), Key: "k"}, ErrRefused, "not a valid table name")
 	}
 	mustRefuse(t, s, SetRow{Table: "t"}, ErrRefused, "1 to 256")
 	mustRefuse(t, s, SetRow{Table: "t", Key: long(maxKey + 1)}, ErrRefused, "1 to 256")
-	mustRefuse(t, s, SetRow{Table: "t", Key: "k", Value: long(maxValue + 1)}, ErrRefused, "at most 32768")
+	mustRefuse(t, s, SetRow{Table: "t", Key: "k", Value: long(limits.value + 1)}, ErrRefused, fmt.Sprint("at most ", limits.value))
 	for kind, reason := range map[EventKind]string{EventConfig: "", EventBackup: long(2 * MaxText), EventKind(long(maxName + 1)): "r"} {
 		mustRefuse(t, s, SetRow{Table: "t", Key: "k", EventKind: kind, Reason: reason}, ErrRefused, "the event")
 	}
-	apply(t, s, TruncateTexts(SetRow{Table: TableName(long(maxName)), Key: long(maxKey), Value: long(maxValue), EventKind: EventConfig, Reason: long(2 * MaxText)}))
+	apply(t, s, TruncateTexts(SetRow{Table: TableName(long(maxName)), Key: long(maxKey), Value: long(limits.value), EventKind: EventConfig, Reason: long(2 * MaxText)}))
 
 	fill := func(count int, row func(i int) SetRow) State {
 		full := s
@@ -68,20 +80,19 @@ func TestTableLimits(t *testing.T) {
 		return full
 	}
 	newTable := func(i int) SetRow { return SetRow{Table: TableName(fmt.Sprint("t", i)), Key: "k"} }
-	mustRefuse(t, fill(2*maxTables, newTable), SetRow{Table: "more", Key: "k"}, ErrRefused, "64 tables")
-	full := fill(maxTables, newTable)
-	full.Level = levelPatience - 1
-	mustRefuse(t, full, SetRow{Table: "more", Key: "k"}, ErrRefused, "32 tables")
+	full := fill(limits.tables, newTable)
+	mustRefuse(t, full, SetRow{Table: "more", Key: "k"}, ErrRefused, fmt.Sprint(limits.tables, " tables"))
 	apply(t, full, SetRow{Table: "t0", Key: "more"})
 
-	full = fill(maxRows, func(i int) SetRow { return SetRow{Table: "t", Key: fmt.Sprint(i)} })
-	mustRefuse(t, full, SetRow{Table: "t", Key: "more"}, ErrRefused, "256 rows")
+	full = fill(limits.rows, func(i int) SetRow { return SetRow{Table: "t", Key: fmt.Sprint(i)} })
+	mustRefuse(t, full, SetRow{Table: "t", Key: "more"}, ErrRefused, fmt.Sprint(limits.rows, " rows"))
 	apply(t, full, SetRow{Table: "t", Key: "0", Value: "v", Expect: 1}, SetRow{Table: "other", Key: "k"})
 
-	full = fill(maxTableBytes/maxValue, func(i int) SetRow { return SetRow{Table: "t", Key: fmt.Sprintf("%02d", i), Value: long(maxValue - 2)} })
+	const size = 32 << 10
+	full = fill(limits.total/size, func(i int) SetRow { return SetRow{Table: "t", Key: fmt.Sprintf("%02d", i), Value: long(size - 2)} })
 	mustRefuse(t, full, SetRow{Table: "other", Key: "k"}, ErrRefused, "all tables together")
-	mustRefuse(t, full, SetRow{Table: "t", Key: "00", Value: long(maxValue - 1), Expect: 1}, ErrRefused, "all tables together")
-	apply(t, full, SetRow{Table: "t", Key: "00", Value: long(maxValue - 2), Expect: 1})
+	mustRefuse(t, full, SetRow{Table: "t", Key: "00", Value: long(size - 1), Expect: 1}, ErrRefused, "all tables together")
+	apply(t, full, SetRow{Table: "t", Key: "00", Value: long(size - 2), Expect: 1})
 }
 
 // TestRowsFollowDocument: a new target gets the events from its change on. The rows of removed targets
