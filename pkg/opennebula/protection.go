@@ -137,18 +137,19 @@ type ReasonKind string
 
 // The reasons in the VM itself.
 const (
-	ReasonLocalDisks   ReasonKind = "local-disks"
-	ReasonLocalFiles   ReasonKind = "local-files"
-	ReasonNFSLocks     ReasonKind = "nfs-locks"
-	ReasonUnknownPart  ReasonKind = "unknown-part"
-	ReasonNotInspected ReasonKind = "not-inspected"
-	ReasonDown         ReasonKind = "down"
-	ReasonPCI          ReasonKind = "pci-device"
-	ReasonHostDevice   ReasonKind = "host-device"
-	ReasonTPM          ReasonKind = "tpm"
-	ReasonUEFI         ReasonKind = "uefi-variables"
-	ReasonOutsideCeph  ReasonKind = "outside-ceph"
-	ReasonOperator     ReasonKind = "needs-operator"
+	ReasonLocalDisks       ReasonKind = "local-disks"
+	ReasonLocalFiles       ReasonKind = "local-files"
+	ReasonNFSLocks         ReasonKind = "nfs-locks"
+	ReasonUnknownPart      ReasonKind = "unknown-part"
+	ReasonNotInspected     ReasonKind = "not-inspected"
+	ReasonDown             ReasonKind = "down"
+	ReasonInvalidAttribute ReasonKind = "invalid-attribute"
+	ReasonPCI              ReasonKind = "pci-device"
+	ReasonHostDevice       ReasonKind = "host-device"
+	ReasonTPM              ReasonKind = "tpm"
+	ReasonUEFI             ReasonKind = "uefi-variables"
+	ReasonOutsideCeph      ReasonKind = "outside-ceph"
+	ReasonOperator         ReasonKind = "needs-operator"
 )
 
 // The reasons in the other hosts.

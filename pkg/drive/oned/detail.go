@@ -30,6 +30,8 @@ type Details struct {
 	Raw           Raw // of its own template, see RawOn
 	// DiskNames are the names that libvirt may have for any of its disks, see UnlistedDisks.
 	DiskNames []string
+	// Ready means that its guest has reported READY = YES through OneGate, perhaps in an earlier boot.
+	Ready bool
 }
 
 // Placement is a time that a VM spent on one host. A step that was not reached has the zero time.
@@ -119,6 +121,7 @@ func (v vmDocument) details() Details {
 	d.HostFiles = d.TPM != "" || IsUEFI(d.Firmware)
 	d.Raw = rawOf(v.Template.Raw)
 	d.Lock = v.Lock
+	d.Ready = isYes(v.User.Ready)
 	d.DiskNames = v.Template.diskNames(v.ID)
 	d.DeployID, d.Needs = v.DeployID, needsOf(v.ID, v.Template, v.User)
 	d.Error = strings.TrimSpace(v.User.Error)

@@ -33,6 +33,7 @@ type Needs struct {
 	BootFiles bool
 	// Portable contains the words of KEEPONE_PORTABLE, see Part.
 	Portable []string
+	Settings
 }
 
 // NIC is a network interface of a VM.
@@ -87,12 +88,11 @@ type vmTemplate struct {
 
 // userTemplate contains the attributes that the owner of a VM can change.
 type userTemplate struct {
-	Scheduler    string `xml:"SCHED_MESSAGE"`
-	Error        string `xml:"ERROR"`
-	Requirements string `xml:"SCHED_REQUIREMENTS"`
-	Priority     string `xml:"KEEPONE_PRIORITY"`
-	Restart      string `xml:"KEEPONE_RESTART"`
-	Portable     string `xml:"KEEPONE_PORTABLE"`
+	Scheduler    string          `xml:"SCHED_MESSAGE"`
+	Error        string          `xml:"ERROR"`
+	Requirements string          `xml:"SCHED_REQUIREMENTS"`
+	Ready        string          `xml:"READY"`
+	Others       []userAttribute `xml:",any"`
 }
 
 type vmDisk struct {
@@ -118,12 +118,10 @@ func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
 	memory, _ := strconv.ParseInt(strings.TrimSpace(t.Memory), 10, 32)
 	cpu, _ := strconv.ParseFloat(strings.TrimSpace(t.CPU), 32)
 	n := Needs{Size: Size{Memory: memory << 10, CPU: int64(math.Round(cpu * 100))}, PCI: len(t.PCI) > 0}
-	n.Priority, _ = strconv.Atoi(strings.TrimSpace(u.Priority))
-	n.NoRestart = slices.Contains([]string{"no", "false", "0"}, strings.ToLower(strings.TrimSpace(u.Restart)))
+	n.readSettings(u.Others)
 	n.NICs = t.NICs
 	n.Topology = topologyOf(t.Topology, t.NUMANodes)
 	n.BootFiles = t.Kernel != "" || t.Initrd != ""
-	n.Portable = append(n.Portable, strings.Fields(strings.ReplaceAll(strings.ToLower(u.Portable), ",", " "))...)
 	for _, text := range []string{t.Requirements, u.Requirements} {
 		if strings.TrimSpace(text) != "" {
 			n.Requirements = append(n.Requirements, text)

@@ -85,6 +85,7 @@ func Assess(in Input) (opennebula.ProtectionReport, error) {
 	for _, vm := range in.Forecast.VMs {
 		host := hosts[vm.HostID]
 		assessed := in.assessVM(vm, host)
+		assessed.Reasons = append(slices.Clip(assessed.Reasons), invalidAttributes(vm)...)
 		out.VMs = append(out.VMs, assessed)
 		out.Summary.VMs.Add(assessed.Protection)
 		if host != nil {
@@ -180,6 +181,18 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 		out.UnpluggedTarget = unplugged.Target
 	}
 	return out
+}
+
+// invalidAttributes returns a reason for each attribute of a VM that keepone ignores. None of them changes its protection.
+func invalidAttributes(vm VM) []opennebula.Reason {
+	if vm.Details == nil {
+		return nil
+	}
+	var reasons []opennebula.Reason
+	for _, text := range vm.Details.Needs.Invalid {
+		reasons = append(reasons, because(opennebula.ReasonInvalidAttribute, text, "Correct it with `onevm update`")...)
+	}
+	return reasons
 }
 
 // doubtsAboutTargets returns a reason if a VM has a network, and the interfaces of its host or of a target are not known.
