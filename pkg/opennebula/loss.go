@@ -78,6 +78,8 @@ type Loss struct {
 	Names []string `json:",omitempty"`
 	// RunningNames contains the names of the first VMs in Running.
 	RunningNames []string `json:",omitempty"`
+	// Released is when VMs last stopped waiting for one with a higher priority.
+	Released core.Time `json:",omitempty"`
 	// Migrating lists the VMs of Pending that may never have stopped: they were being migrated, or their host was only
 	// cut off from Ceph.
 	Migrating []int `json:",omitempty"`
@@ -145,11 +147,13 @@ type LastReport struct {
 	At            core.Time
 	Running, Down int
 	Obstacle      bool `json:",omitempty"`
+	// Unexplained means that the event has reported VMs as slow to start, without a cause.
+	Unexplained bool `json:",omitempty"`
 }
 
 // Wait is a group of virtual machines that can't start for the same reason.
 type Wait struct {
-	For    WaitsFor `json:"for"`    // "capacity", "host" (the lost one), "proof" (that it is off) or "operator"
+	For    WaitsFor `json:"for"`    // "capacity", "host" (the lost one), "proof" (that it is off), "order" (a VM with a higher priority) or "operator"
 	Reason string   `json:"reason"` // why they can't start now
 	VMs    []int    `json:"vms"`    // their IDs
 	Names  []string `json:"names"`  // of the first five
@@ -164,6 +168,7 @@ const (
 	ForHost     WaitsFor = "host"
 	ForProof    WaitsFor = "proof"
 	ForOperator WaitsFor = "operator"
+	ForOrder    WaitsFor = "order"
 )
 
 // These limits keep a row within the size limit of a table.
@@ -228,6 +233,17 @@ func (l Loss) DownVMs() []int {
 // AllWaits returns the groups of VMs that can't start now, also those that remain from an earlier loss.
 func (l Loss) AllWaits() []Wait { return slices.Concat(l.Waits, l.Remaining.Waits) }
 
+// IsSlow reports whether the VMs that wait for nothing have had more than SlowStart.
+func (l Loss) IsSlow(now core.Time) bool {
+	return now.Sub(max(l.Times.Answered, l.Released)) > SlowStart
+}
+
+// WaitsOnlyForOrder reports whether some VMs wait for one with a higher priority, and none waits for anything else.
+func (l Loss) WaitsOnlyForOrder() bool {
+	waits := l.AllWaits()
+	return len(waits) > 0 && !slices.ContainsFunc(waits, func(w Wait) bool { return w.For != ForOrder })
+}
+
 // StartingVMs returns the VMs that are down, and that wait for nothing but a fence or OpenNebula.
 func (l Loss) StartingVMs() []int {
 	waits := l.AllWaits()
@@ -284,14 +300,17 @@ type part struct {
 }
 
 func waitParts(machine core.NodeName, waits []Wait, one, many string) (parts []part) {
-	for _, kind := range []WaitsFor{ForCapacity, ForHost, ForProof, ForOperator} {
+	for _, kind := range []WaitsFor{ForOrder, ForCapacity, ForHost, ForProof, ForOperator} {
 		p := part{}
 		for _, w := range waits {
 			if w.For == kind {
 				p.count += len(w.VMs)
 			}
 		}
-		texts := map[WaitsFor]string{ForHost: string(machine), ForProof: fmt.Sprintf("proof that %s is off", machine), ForOperator: "an operator"}
+		texts := map[WaitsFor]string{
+			ForHost: string(machine), ForProof: fmt.Sprintf("proof that %s is off", machine), ForOperator: "an operator",
+			ForOrder: "a VM with a higher priority",
+		}
 		what := cmp.Or(texts[kind], string(kind))
 		p.one, p.many = one+" for "+what, many+" for "+what
 		if p.count > 0 {

@@ -39,7 +39,7 @@ func (h LostHost) explainsAbsence() bool {
 		return false
 	}
 	advisesPowerOn := h.waitsFor(ForProof) || h.waitsFor(ForHost) || h.waitsFor(ForCapacity)
-	return len(h.Waits) == 0 || advisesPowerOn
+	return len(h.Waits) == 0 || h.loss.WaitsOnlyForOrder() || advisesPowerOn
 }
 
 func (h LostHost) newFinding() report.Finding {
@@ -70,7 +70,7 @@ func (h LostHost) downProblem(now core.Time) report.Finding {
 	}
 	f.Steps = append(f.Steps, h.waitAdvice()...)
 	isStarting := h.Obstacle == "" && len(h.loss.StartingVMs()) > 0
-	isSlow := h.loss.Times.Answered != 0 && now.Sub(h.loss.Times.Answered) > SlowStart
+	isSlow := h.loss.Times.Answered != 0 && h.loss.IsSlow(now)
 	switch {
 	case isStarting && (isSlow || !h.Open):
 		causes = append(causes, h.notStartedYet())
@@ -165,7 +165,9 @@ func (h LostHost) waitAdvice() []string {
 	case h.waitsFor(ForCapacity):
 		steps = append(steps, fmt.Sprintf("make room on another host, or %s. keepone then starts %s", powerOn, them))
 	}
-	needsOperator := func(w Wait) bool { return w.For != ForProof && w.For != ForHost && w.For != ForCapacity }
+	needsOperator := func(w Wait) bool {
+		return !slices.Contains([]WaitsFor{ForProof, ForHost, ForCapacity, ForOrder}, w.For)
+	}
 	if at := slices.IndexFunc(h.Waits, needsOperator); at >= 0 {
 		// A start by hand can be the very thing that destroys a disk, so this advises none.
 		steps = append(steps, fmt.Sprintf("`keepone opennebula reconcile %s` says what to check before the VM is started, and `onevm show %d` shows details. "+

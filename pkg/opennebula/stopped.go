@@ -139,6 +139,11 @@ func stoppedProblems(snapshot op.Snapshot, list *report.Problems) {
 		default:
 			for _, wait := range stopped.Waits {
 				f.Title, f.Cause = report.Fact("not started again after the shutdown"), wait.Text()
+				if wait.For == ForOrder {
+					f.Steps = []string{"keepone starts VMs in the order of their priority, see KEEPONE_WAIT"}
+					list.Report(report.RankNotice, f)
+					continue
+				}
 				f.Steps = []string{"keepone starts such a VM as soon as it can. To leave it off, set KEEPONE_RESTART = no in its template"}
 				list.Report(report.RankAtRisk, f)
 			}

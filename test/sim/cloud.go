@@ -33,11 +33,12 @@ type cloud struct {
 	vms   []*guest
 	disks map[string]*guestDisk
 
-	queued      []func() // operations that wait for a thread of the driver
-	muteDrivers bool     // no driver responds after its SSH connection was closed
-	monitoredBy frontEnd // the run of the front-end whose timers the hosts have
-	processes   int      // how many VMs and deployments were started
-	osdmap      uint64   // that all OSDs with disks of VMs have
+	queued      []func()       // operations that wait for a thread of the driver
+	muteDrivers bool           // no driver responds after its SSH connection was closed
+	lackNetwork map[*node]bool // machines on which no VM starts
+	monitoredBy frontEnd       // the run of the front-end whose timers the hosts have
+	processes   int            // how many VMs and deployments were started
+	osdmap      uint64         // that all OSDs with disks of VMs have
 }
 
 // cloudHost is a KVM host.

@@ -17,6 +17,7 @@ var guestCommands = []command{
 	{name: "vm-terminates", begin: ofGuest(guestTerminates)},
 	{name: "vm-gives-disks", begin: ofGuest(guestGivesDisks)},
 	{name: "vm-broken", begin: ofGuest(guestBroken)},
+	{name: "vm-network-missing", begin: networkMissing},
 	{name: "libvirt-hangs", begin: libvirtHangs},
 	{name: "drivers-mute", begin: driversMute},
 	{name: "ask-reconcile", begin: operates(opennebula.MethodReconcile, opennebula.Reconcile{Service: service(0), Apply: true})},
@@ -155,4 +156,17 @@ func driversMute(w *World, _ *node, _ Act) func() {
 	}
 	w.cloud.muteDrivers = true
 	return func() { w.cloud.muteDrivers = false }
+}
+
+// networkMissing makes each start of a VM fail on a machine.
+func networkMissing(w *World, n *node, _ Act) func() {
+	c := w.cloud
+	if c == nil {
+		return w.noEffect()
+	}
+	if c.lackNetwork == nil {
+		c.lackNetwork = map[*node]bool{}
+	}
+	c.lackNetwork[n] = true
+	return func() { delete(c.lackNetwork, n) }
 }

@@ -172,6 +172,12 @@ func (c *cloud) start(g *guest, n *node) bool {
 		c.w.note(eventGuest, "%s can't open its disks on %s", g.name(), n.name)
 		return false
 	}
+	if c.lackNetwork[n] {
+		g.d.Message = "its network has no device on this host"
+		g.byHand = afterFailedStart
+		c.w.note(eventGuest, "%s fails to start on %s", g.name(), n.name)
+		return false
+	}
 	if g.broken {
 		g.d.Message = "its image is damaged"
 		g.byHand = afterFailedStart

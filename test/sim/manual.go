@@ -152,6 +152,7 @@ var manual = []struct {
 		{"vm-terminates", "NODE", "A user terminates that VM in 3 s, and attaches its disks to the last VM that runs on another host"},
 		{"vm-gives-disks", "NODE", "The same with the disks, but that VM runs on without them"},
 		{"vm-broken", "NODE", "Each start of that VM fails"},
+		{"vm-network-missing", "NODE", "Each start of a VM fails on the machine"},
 		{"vm-never-writes", "NODE", "That VM has not written to its disks, so they have no lock"},
 		{"vm-writes-elsewhere", "NODE", "That VM also has a disk on shared storage outside Ceph"},
 		{"libvirt-hangs", "NODE", "libvirt does not say which VMs the machine runs, and destroys none"},

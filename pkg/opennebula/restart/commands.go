@@ -20,8 +20,6 @@ const (
 	// repeatAfter is the least time between two commands for a VM whose state has not changed, and between two
 	// attempts to close the connections to a host.
 	repeatAfter = 2 * time.Second
-	// retryAfter is the least time between two starts of a VM on a host that is up.
-	retryAfter = 10 * time.Second
 	// commandsAtOnce is about half of the connections that oned serves by default (MAX_CONN), which leaves some for its drivers.
 	commandsAtOnce = 8
 )
@@ -134,18 +132,14 @@ func isRetry(command vmstate.Command) bool {
 }
 
 // isTooSoon reports whether the VM's last command still needs time to take effect.
-func (v *vmRecord) isTooSoon(command vmstate.Command, now time.Time) bool {
-	age := now.Sub(v.commandAt)
-	if v.commandAt.After(v.since) && age < repeatAfter {
-		return true
-	}
-	return isRetry(command) && v.tries > 0 && age < retryAfter
+func (v *vmRecord) isTooSoon(now time.Time) bool {
+	return v.commandAt.After(v.since) && now.Sub(v.commandAt) < repeatAfter
 }
 
 // send sends one command, unless the VM or a machine has changed since the inventory.
 func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, vm int, record *vmRecord, decided decision) error {
 	d := s.Details[vm]
-	if record.isTooSoon(decided.command, clock.Now(ctx)) {
+	if record.isTooSoon(clock.Now(ctx)) {
 		return nil
 	}
 	action := cloud.Action{VM: vm, Command: decided.command, Seen: d}
@@ -154,6 +148,9 @@ func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, v
 	}
 	before := *record
 	action.Check = func() error {
+		if decided.command.Starts() { // here a locked VM is unlocked
+			r.resetReady(ctx, vm, d)
+		}
 		if !r.unchanged(state, s) {
 			return errOutdated
 		}
@@ -161,9 +158,7 @@ func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, v
 		record.commandAt = clock.Now(ctx)
 		record.started = decided.command.Starts()
 		record.unanswered = true
-		if isRetry(decided.command) {
-			record.tries++
-		}
+		record.attempts.noteCommand(decided.command, vmstate.Of(d), s.host(d.Last().HostID), record.commandAt)
 		message := "command for a VM of a lost host"
 		if s.stopped.has(vm) {
 			message = "command for a VM that keepone has shut down"

@@ -243,25 +243,19 @@ func TestVMThatCannotMoveKeepsItsState(t *testing.T) {
 
 func TestCommandGetsTimeToTakeEffect(t *testing.T) {
 	for name, c := range map[string]struct {
-		command    vmstate.Command
 		age        time.Duration // of the last command
 		hasChanged bool          // the VM's state, since then
-		tries      int
 		want       bool
 	}{
-		"no effect yet":              {vmstate.Migrate, time.Second, false, 0, true},
-		"no effect for too long":     {vmstate.Migrate, repeatAfter, false, 0, false},
-		"the next step":              {vmstate.Migrate, time.Second, true, 1, false},
-		"the first start":            {vmstate.Resume, time.Second, true, 0, false},
-		"a second start":             {vmstate.Resume, repeatAfter, true, 1, true},
-		"a second retry":             {vmstate.Retry, repeatAfter, true, 1, true},
-		"a second start, much later": {vmstate.Resume, retryAfter, true, 1, false},
+		"no effect yet":          {time.Second, false, true},
+		"no effect for too long": {repeatAfter, false, false},
+		"the next step":          {time.Second, true, false},
 	} {
-		record := vmRecord{since: began.Add(-time.Minute), commandAt: began, tries: c.tries}
+		record := vmRecord{since: began.Add(-time.Minute), commandAt: began}
 		if c.hasChanged {
 			record.since = began.Add(time.Millisecond)
 		}
-		if got := record.isTooSoon(c.command, began.Add(c.age)); got != c.want {
+		if got := record.isTooSoon(began.Add(c.age)); got != c.want {
 			t.Errorf("%s: too soon is %t", name, got)
 		}
 	}

@@ -181,16 +181,16 @@ func TestTimerOfAVMRestartsWithEachChange(t *testing.T) {
 	}{
 		"nothing":         {func(*inventory) {}, false, false},
 		"another state":   {func(s *inventory) { s.change(0, func(d *oned.Details) { d.LCM = oned.LCMRunning }) }, true, false},
-		"another host":    {func(s *inventory) { s.Details[0].Placements[0].HostID = n3 }, true, false},
+		"another host":    {func(s *inventory) { s.Details[0].Placements[0].HostID = n3 }, true, true},
 		"a new placement": {func(s *inventory) { s.Details[0].Placements[0].Start = s.now }, true, false},
 		"another loss":    {func(s *inventory) { s.hosts[n2].machine.Down = core.Time(time.Hour) }, false, true},
 	} {
 		s, r := newSurvey(), Restarter{memory: newMemory()}
 		vm := s.add("BOOT", n2)
-		r.trackVM(s, vm).tries = 1
+		r.trackVM(s, vm).attempts.count = 1
 		s.now = s.now.Add(time.Minute)
 		c.change(s)
-		if record := r.trackVM(s, vm); record.since.Equal(s.now) != c.restarts || (record.tries == 0) != c.fresh {
+		if record := r.trackVM(s, vm); record.since.Equal(s.now) != c.restarts || (record.attempts.count == 0) != c.fresh {
 			t.Errorf("%s: %+v", name, record)
 		}
 	}

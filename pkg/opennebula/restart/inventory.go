@@ -38,7 +38,9 @@ type inventory struct {
 	turned      time.Time // when the front-end's volume was last rolled back, restored or claimed; zero: never
 	unconfirmed opennebula.Unconfirmed
 	stopped     stoppedSet
-	canUnlock   bool
+	// order is the start order before this pass, and nextOrder after it. Both are nil if the level does not allow it.
+	order, nextOrder startOrder
+	canUnlock        bool
 	// driversAreBusy means that an operation may be waiting for a free thread of its driver.
 	driversAreBusy bool
 	// hostIsReturning means that a host will take VMs in a few seconds.

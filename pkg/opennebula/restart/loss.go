@@ -92,6 +92,25 @@ func (r *Restarter) removedMachines(s *core.State, watched []power.Machine) []po
 	return removed
 }
 
+// forgetRemovedMachines removes the finished losses of machines that have left the cluster document, because they would fill
+// the table.
+func (r *Restarter) forgetRemovedMachines(ctx context.Context, s *core.State, watched []power.Machine) error {
+	for _, m := range r.removedMachines(s, watched) {
+		key := opennebula.LossKey(r.Service, m.Name)
+		row, _ := opennebula.Losses.Get(s, key)
+		if s.Spec.Machine(m.Name) != nil || row.Value.IsUnfinished() {
+			continue
+		}
+		bounded, cancel := clock.WithTimeout(ctx, storeTimeout)
+		_, err := r.Cluster.Propose(bounded, opennebula.Losses.Remove(s, key))
+		cancel()
+		if err != nil {
+			return fmt.Errorf("remove the loss of %s: %w", m.Name, err)
+		}
+	}
+	return nil
+}
+
 // isNewIncident reports whether the machine's newest proof or boot shows that its VMs have stopped. While the machine is
 // silent, a proof or boot from before its last heartbeat does not.
 func (l *loss) isNewIncident() bool {
@@ -212,7 +231,11 @@ func (l *loss) nextReport(now core.Time) (opennebula.LastReport, bool) {
 	is := opennebula.LastReport{At: now, Running: running, Down: len(row.DownVMs()), Obstacle: l.Obstacle != ""}
 	was := l.Told
 	was.At = now
+	isNewCount := is.Down != was.Down || is.Running != was.Running
+	// A VM that is tried again keeps the cause that was reported.
+	is.Unexplained = !is.Obstacle && waiting < is.Down && (was.Unexplained || isNewCount)
 	hasJustBooted := l.Open && l.machine.State == power.Up && now.Sub(l.Down) < bootTime
+	isBeingReadAgain := l.machine.State == power.Unknown && l.machine.OffAt != 0 // as after each change of the holder
 	switch {
 	case is == was:
 		return is, false
@@ -220,10 +243,12 @@ func (l *loss) nextReport(now core.Time) (opennebula.LastReport, bool) {
 		return is, false
 	case !is.Obstacle && is.Down == 0: // VMs run again, or a problem is over that an event has reported
 		return is, running > 0 || was.Down > 0 || was.Obstacle
-	case hasJustBooted, l.Told.At != 0 && now.Sub(l.Told.At) < tellEvery:
+	case !is.Obstacle && row.WaitsOnlyForOrder(): // its owners want that
+		return is, false
+	case hasJustBooted, isBeingReadAgain, l.Told.At != 0 && now.Sub(l.Told.At) < tellEvery:
 		return is, false
 	}
-	return is, is.Down == waiting || is.Obstacle || now.Sub(l.Times.Answered) > opennebula.SlowStart
+	return is, is.Down == waiting || is.Obstacle || l.IsSlow(now)
 }
 
 // storeTimeout limits the commit of a row.

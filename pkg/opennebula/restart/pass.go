@@ -49,6 +49,9 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	var losses []*loss
 	var next pace
 	if _, restarts := opennebula.Restarts(&state, r.Service); restarts {
+		if err := r.forgetRemovedMachines(ctx, &state, machines); err != nil {
+			return paceWatch, err
+		}
 		r.prepareFences(ctx, &state, machines)
 		losses, next = r.losses(&state, machines)
 	}
@@ -80,6 +83,9 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 		return paceWatch, err
 	}
 	if err := r.requestStorageFences(ctx, &state, s, losses, p); err != nil {
+		return paceWatch, err
+	}
+	if err := r.storeStartOrder(ctx, &state, s.nextOrder); err != nil { // before an awaited VM leaves its loss
 		return paceWatch, err
 	}
 	for _, l := range losses {
@@ -124,6 +130,9 @@ func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory,
 	}
 	if err := r.readDetails(ctx, s, isConcerned); err != nil {
 		return nil, err
+	}
+	if state.Level >= core.LevelPatience {
+		s.order = r.readStartOrder(ctx, state, s.at)
 	}
 	p := r.planFor(state, s, losses)
 	needed := map[int]bool{}
@@ -197,6 +206,9 @@ func (r *Restarter) planFor(state *core.State, s *inventory, losses []*loss) pla
 		}
 	}
 	r.planStopped(s, p)
+	if s.order != nil {
+		s.nextOrder = s.holdBack(p, r.vms)
+	}
 	s.place(p, r.vms, state.Spec.Service(r.Service).Guests.StartsPerHost)
 	return p
 }

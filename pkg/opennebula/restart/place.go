@@ -156,7 +156,8 @@ func (p placer) choose(vm int, d decision) decision {
 	details := p.Details[vm]
 	from := p.host(details.Last().HostID)
 	for _, h := range p.hosts {
-		if !h.isPeerOf(from) {
+		hasFailedThere := d.otherwise != nil && p.records[vm].hasFailedOn(h, p.now)
+		if !h.isPeerOf(from) || hasFailedThere {
 			continue
 		}
 		text, reached := p.objection(vm, &details, h)
@@ -165,6 +166,9 @@ func (p placer) choose(vm int, d decision) decision {
 		} else if reached > rank {
 			reason, rank = text, reached
 		}
+	}
+	if len(fitting) == 0 && d.otherwise != nil {
+		return *d.otherwise
 	}
 	if len(fitting) == 0 {
 		p.ranks[vm] = rank

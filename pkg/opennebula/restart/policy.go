@@ -35,6 +35,8 @@ type decision struct {
 
 	moves  bool  // it needs another host, now or after its command
 	target *host // chosen by place
+	// otherwise replaces this decision if place finds no host. It is nil if the VM can't stay on its host.
+	otherwise *decision
 	// hangs means that a driver may be waiting for a host that is off.
 	hangs bool
 	// needsHosts means that the decision depends on what the hosts run, and they have not been queried in this pass.
@@ -63,8 +65,6 @@ const (
 	connectTime = 150 * time.Second
 	// moveLag is more than OpenNebula needs between accepting a migration and its first state.
 	moveLag = 10 * time.Second
-	// maxTries is how often a VM is started on a host that is up.
-	maxTries = 2
 )
 
 // isHit reports whether a VM has stopped with the loss of its host, or was being migrated from there. heard is the
@@ -373,8 +373,7 @@ func (c vmCase) isHostQuiet() bool {
 	return quiet.until.Sub(quiet.since) >= quietTime && quiet.until.Sub(c.record.since) >= quietTime
 }
 
-// onLiveHost returns the decision for a VM whose host has just said what it runs. Every start here is on that host, whose
-// hypervisor refuses a second copy.
+// onLiveHost returns the decision for a VM whose host has just said what it runs.
 func (c vmCase) onLiveHost() decision {
 	runs := c.own.domains.Has(c.id)
 	isStarting := c.state.Phase == vmstate.Booting || c.state.Phase == vmstate.Restoring
@@ -393,18 +392,11 @@ func (c vmCase) onLiveHost() decision {
 		return c.waitForFiles()
 	case c.isAboutToMoveHere():
 		return decision{}
-	case c.record.tries >= maxTries:
-		return c.waitAfterFailedStarts()
 	}
 	if d, waits := c.waitForOtherHosts(); waits {
 		return d
 	}
-	return decision{command: c.state.HostUp}
-}
-
-func (c vmCase) waitAfterFailedStarts() decision {
-	cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula gives no reason")
-	return waitFor(opennebula.ForOperator, "it does not start on %s: %s", c.own.Name, core.Truncate(cause, maxReason))
+	return c.startHereOrElsewhere()
 }
 
 // isAboutToMoveHere reports whether OpenNebula has accepted a migration and has not begun it yet. The VM is then still

@@ -25,9 +25,10 @@ type vmRecord struct {
 	started   bool      // this Restarter has requested its present start
 	// unanswered means that OpenNebula has not responded to the last command, and the VM's state has not changed since.
 	unanswered bool
-	tries      int  // starts on a host that is up
+	attempts   attempts
 	cut        bool // the clients of its disks were cut off, or that has failed
 
+	failedHosts    map[int]hostFailure
 	refusedHosts   map[int]refusal // migrations, by their target
 	refusedCommand refusal         // any other command in the present state
 }
@@ -47,12 +48,19 @@ func (r refusal) isRecent(now time.Time) bool { return r.text != "" && now.Sub(r
 func (r *Restarter) trackVM(s *inventory, vm int) *vmRecord {
 	record := r.vms[vm]
 	if record == nil {
-		record = &vmRecord{refusedHosts: map[int]refusal{}}
+		record = &vmRecord{failedHosts: map[int]hostFailure{}, refusedHosts: map[int]refusal{}}
 		r.vms[vm] = record
 	}
 	d := s.Details[vm]
 	state, own := vmstate.Of(d).Name, s.host(d.Last().HostID)
-	if record.state != state || record.host != own.ID || !record.placed.Equal(d.Last().Start) {
+	hasMoved := record.host != own.ID
+	if hasMoved && record.attempts.count > 0 {
+		record.failedHosts[record.host] = hostFailure{at: s.now, down: record.hostDown}
+	}
+	if hasMoved {
+		record.attempts = attempts{first: record.attempts.first}
+	}
+	if record.state != state || hasMoved || !record.placed.Equal(d.Last().Start) {
 		record.state = state
 		record.host = own.ID
 		record.placed = d.Last().Start
@@ -63,8 +71,11 @@ func (r *Restarter) trackVM(s *inventory, vm int) *vmRecord {
 	}
 	if record.hostDown != own.machine.Down { // another loss: earlier attempts say nothing about it
 		record.hostDown = own.machine.Down
-		record.tries = 0
 		record.cut = false
+		if !hasMoved {
+			record.attempts = attempts{}
+		}
 	}
+	record.attempts.noteState(vmstate.Of(d), s.now)
 	return record
 }

@@ -10,6 +10,8 @@
 //	selection.go    selects the VMs that a pass reads
 //	hypervisors.go  asks the hosts which VMs they run
 //	policy.go       decides about one VM, from the table in package vmstate; does no I/O
+//	retry.go        decides about a VM whose start has failed; does no I/O
+//	order.go        makes VMs wait for those with a higher priority
 //	place.go        chooses the hosts; does no I/O
 //	update.go       enters the decisions into the row of a loss
 //	commands.go     sends the commands
@@ -24,9 +26,9 @@
 //	stopped.go      starts the VMs that keepone has shut down because of an outage
 //	forecast.go     the same decisions for `keepone what-if`
 //
-// A VM starts on another host only if its own is proven off as a whole or cut off from all the VM's disks (I3), and
-// no host reports it. Every other start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second
-// copy.
+// A VM starts on another host only if no host reports it, and its own host is proven off as a whole, is cut off from all the
+// VM's disks, or confirms that a start has failed (I3). Every other start is on the host that OpenNebula has for the VM, whose
+// hypervisor refuses a second copy.
 package restart
 
 import (

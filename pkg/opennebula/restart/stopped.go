@@ -17,15 +17,9 @@ import (
 // This file starts the VMs of opennebula.StoppedVMs, which keepone has shut down because of an outage. No loss counts
 // such a VM as hit. Once the VM is due, it gets the same commands as one that was hit, with the same checks (I3).
 
-const (
-	// A start that fails after an outage is repeated more often than after a loss, because storage and networks may
-	// still be starting.
-	maxTriesAfterStop = 10
-	slowRetryAfter    = time.Minute
-	// transferLag is more than a source needs to begin the transfer of a VM, if it had received the command before the
-	// front-end stopped.
-	transferLag = 30 * time.Second
-)
+// transferLag is more than a source needs to begin the transfer of a VM, if it had received the command before the
+// front-end stopped.
+const transferLag = 30 * time.Second
 
 // stoppedSet is the row of the front-end during one pass. VMs also has those of OnNodes that belong to this front-end.
 type stoppedSet struct {
@@ -184,9 +178,6 @@ func (c vmCase) isStoppedByUser() bool {
 }
 
 func (c vmCase) startStopped() decision {
-	if c.record.tries >= maxTries && c.record.tries < maxTriesAfterStop && c.now.Sub(c.record.commandAt) > slowRetryAfter {
-		c.record.tries = 0
-	}
 	var d decision
 	switch {
 	case c.own.isOff() && (!c.stopped.mayMove || !c.own.HasLibvirt()):
@@ -214,7 +205,7 @@ func (c vmCase) startStopped() decision {
 		}
 		return c.waitForOperation()
 	}
-	d.holdsTurn = d.command == vmstate.ReportLost && c.own.isUp()
+	d.holdsTurn = d.command == vmstate.ReportLost && c.own.isUp() && !d.moves
 	return d
 }
 
@@ -260,10 +251,8 @@ func (c vmCase) startWithoutLibvirt() decision {
 		return decision{isWatched: c.state.Phase != vmstate.Booting}
 	case c.state.Phase != vmstate.PoweredOff && c.state.Phase != vmstate.Unknown:
 		return c.waitForOperation()
-	case c.record.tries >= maxTries:
-		return c.waitAfterFailedStarts()
 	}
-	return decision{command: vmstate.Resume}
+	return c.startHere(vmstate.Resume)
 }
 
 // storeStopped removes the VMs that need nothing more from the row, and enters why the others wait. It returns how soon the
@@ -290,6 +279,10 @@ func (r *Restarter) storeStopped(ctx context.Context, state *core.State, s *inve
 	}
 	key := string(r.Service)
 	command, err := opennebula.StoppedVMs.Put(state, key, row)
+	if err == nil && len(command.Value) > state.MaxRowSize() { // explanations must not keep a VM from starting
+		row.Waits = nil
+		command, err = opennebula.StoppedVMs.Put(state, key, row)
+	}
 	if err != nil || command.Value == state.Rows(opennebula.StoppedVMs.Name)[key].Value {
 		return next, err
 	}

@@ -253,19 +253,6 @@ func TestStoppedVMsStartByPriority(t *testing.T) {
 	})
 }
 
-func TestFailedStartOfAStoppedVMIsRepeatedTenTimes(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.addStopped("POWEROFF", n1).bootFails = true
-		w.putStopped(w.due(0))
-		w.start()
-		w.pass(30 * time.Second)
-		w.wantSent("resume vm0; retry vm0")
-		w.pass(time.Hour)
-		w.wantSent(strings.TrimSuffix(strings.Repeat("retry vm0; ", maxTriesAfterStop-2), "; "))
-		w.wantStopped("[0]", "the image is missing")
-	})
-}
-
 // The VM is still watched, because its guest may obey the shutdown request late.
 func TestStoppedVMThatHasRunSinceARollbackSurvivesItsHost(t *testing.T) {
 	inWorld(t, func(w *world) {

@@ -20,6 +20,9 @@ func (r *Restarter) update(ctx context.Context, state *core.State, s *inventory,
 	l.Obstacle, l.Advice = "", ""
 	l.NeedsConfirmation = false
 	l.Unreachable = nil
+	if hasReleased(l.row().AllWaits(), p) {
+		l.Released = s.at
+	}
 	next := paceNone
 	if len(l.remaining.VMs) > 0 {
 		next = r.updateRemaining(s, l, p)

@@ -73,9 +73,10 @@ type worldVM struct {
 	name      string
 	runsOn    []int
 	bootFails bool
-	hasNoLock bool // when the Preparer looks
-	unlisted  bool // missing in its host's list, as in a damaged database
-	reads     int  // of its details
+	failsOn   []int // hosts on which its start fails
+	hasNoLock bool  // when the Preparer looks
+	unlisted  bool  // missing in its host's list, as in a damaged database
+	reads     int   // of its details
 }
 
 // inWorld runs a test in virtual time, an hour after the front-end's start.
@@ -612,7 +613,7 @@ func (w *world) ReportRunning(ctx context.Context, _, id int, _ string) error {
 
 // deploy starts a VM on its host.
 func (w *world) deploy(vm *worldVM) {
-	if vm.bootFails {
+	if vm.bootFails || slices.Contains(vm.failsOn, vm.Last().HostID) {
 		vm.set("BOOT_FAILURE")
 		vm.Error, vm.Message = "the image is missing", "an old word of the scheduler"
 		return
@@ -667,6 +668,10 @@ func (w *world) beginMigration(vm *worldVM, target int) {
 func (w *world) failMigration(vm *worldVM) {
 	w.place(vm, oned.Placement{HostID: vm.Placements[len(vm.Placements)-2].HostID, Run: time.Now()})
 	vm.set("RUNNING")
+}
+
+func (w *world) ResetReady(ctx context.Context, id int) error {
+	return w.send(ctx, w.vms[id], "reset "+w.vms[id].name, func() { w.vms[id].Ready = false })
 }
 
 func (w *world) Unlock(ctx context.Context, id int) error {

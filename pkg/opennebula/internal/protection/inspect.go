@@ -187,7 +187,7 @@ func (i *Inspection) addFile(file string, mount libvirt.Mount) {
 	case mount.Type == "nfs": // version 3 has no lease
 		i.KeepsLocks = true
 	case isNFS:
-		i.Unknown = append(i.Unknown, oned.Part{Name: "nfs", Detail: "the server may keep the locks of a dead host for longer than keepone tries to start the VM"})
+		i.Unknown = append(i.Unknown, oned.Part{Name: "nfs", Detail: "the VM starts only when the server has released the locks of the dead host"})
 	default:
 		i.Unknown = append(i.Unknown, oned.Part{Name: "file", Detail: file + " on " + cmp.Or(mount.Type, "an unknown file system")})
 	}
