@@ -115,7 +115,9 @@ func failedStart(ctx context.Context, m *pcmk.Managed) error {
 	if err := m.CRM(ctx, before.Node, "sh", "-c", script); err != nil {
 		return err
 	}
-	if err := harness.Await(ctx, pcmk.Bound, "two failed starts on each node", func() error {
+	// The first holder may be the last one of the second round, in which each node waits for up to max_backoff.
+	const allBackoffs = 3 * 30 * time.Second
+	if err := harness.Await(ctx, pcmk.Bound+allBackoffs, "two failed starts on each node", func() error {
 		events, err := m.History(ctx, m.AnyUp())
 		if err != nil {
 			return err
