@@ -121,15 +121,32 @@ func (c Copy) Simulate(ctx context.Context, e Events) (Transition, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	next := filepath.Join(c.dir, "next.xml")
-	argv := []string{"crm_simulate", "--simulate", "--output-as=xml", "--xml-file", c.file(), "--save-output", next}
-	out, failure := drive.Output(ctx, slices.Concat(argv, e.args())...)
-	t, err := ParseTransition(out)
-	if failure != nil || err != nil {
-		return Transition{}, fmt.Errorf("run Pacemaker's scheduler: %w", errors.Join(failure, err))
+	changed, next := filepath.Join(c.dir, "changed.xml"), filepath.Join(c.dir, "next.xml")
+	t, err := simulate(ctx, c.file(), next, append(e.args(), "--save-input", changed)...)
+	if errors.Is(err, errEndsAtEvents) {
+		before := t.Before
+		t, err = simulate(ctx, changed, next)
+		t.Before = before
+	}
+	if err != nil {
+		return Transition{}, fmt.Errorf("run Pacemaker's scheduler: %w", err)
 	}
 	return t, os.Rename(next, c.file())
 }
+
+// simulate runs crm_simulate on the CIB in one file, and writes the result to another.
+func simulate(ctx context.Context, from, to string, args ...string) (Transition, error) {
+	argv := []string{"crm_simulate", "--simulate", "--output-as=xml", "--xml-file", from, "--save-output", to}
+	out, failure := drive.Output(ctx, slices.Concat(argv, args)...)
+	t, err := ParseTransition(out)
+	if failure != nil && errors.Is(err, errEndsAtEvents) {
+		return Transition{}, failure
+	}
+	return t, errors.Join(failure, err)
+}
+
+// errEndsAtEvents means that only Transition.Before is known. Pacemaker 3.0 drops all XML output after the list of events.
+var errEndsAtEvents = errors.New("the output of crm_simulate ends after the events")
 
 type xmlCluster struct {
 	Nodes     []Node  `xml:"nodes>node"`
@@ -153,12 +170,16 @@ func ParseTransition(text []byte) (Transition, error) {
 	var x struct {
 		XMLName xml.Name    `xml:"pacemaker-result"`
 		Before  *xmlCluster `xml:"cluster_status"`
+		Events  *struct{}   `xml:"modifications"`
 		Actions []Action    `xml:"transition>rsc_action"`
 		After   *xmlCluster `xml:"revised_cluster_status"`
 		Errors  []string    `xml:"status>errors>error"`
 	}
 	if err := xml.Unmarshal(text, &x); err != nil {
 		return Transition{}, fmt.Errorf("read the output of crm_simulate: %w", err)
+	}
+	if x.Before != nil && x.Events != nil && x.After == nil {
+		return Transition{Before: x.Before.status()}, errEndsAtEvents
 	}
 	if x.Before == nil || x.After == nil {
 		return Transition{}, fmt.Errorf("the output of crm_simulate is incomplete: %q", x.Errors)
