@@ -171,7 +171,7 @@ func TestLeaderForgetsGuardsOfRemovedHosts(t *testing.T) {
 	for node, want := range map[core.NodeName][]string{"n1": {"kvm1"}, "n2": {"kvm1", "kvm2"}} { // n1 leads
 		accesstest.InBubble(t, string(node), func(t *testing.T) {
 			s, _ := newGuardCloud(t, nil)
-			s.Node, s.Cluster = node, accesstest.BusyCluster{s.Cluster}
+			s.Node, s.Cluster = node, accesstest.BusyCluster{Cluster: s.Cluster}
 			accesstest.PutRow(t, s.Daemon, opennebula.Guards, "kvm1", opennebula.Guard{})
 			accesstest.InBackground(t, s.forgetGuards)
 			time.Sleep(1500 * time.Millisecond)

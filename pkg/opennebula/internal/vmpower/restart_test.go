@@ -70,7 +70,7 @@ func TestOneRestarterForEachRun(t *testing.T) {
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := newRestartingCloud(t)
-			s.Cluster = accesstest.BusyCluster{s.Cluster}
+			s.Cluster = accesstest.BusyCluster{Cluster: s.Cluster}
 			log, steps := accesstest.CaptureLog(s.Daemon), accesstest.WatchSteps(s.Daemon, cloud)
 			accesstest.InBackground(t, s.KeepRestarting)
 			time.Sleep(1500 * time.Millisecond)
