@@ -69,6 +69,14 @@ var habits = []struct {
 	{"advice of the check", followCheck, (*administrator).heals},
 }
 
+// systemctl stands in for systemd, which the nodes lack. crmsh 5 asks it whether Pacemaker runs.
+const systemctl = `#!/bin/sh
+[ "$*" = "is-active pacemaker.service" ] && pidof pacemakerd >/dev/null
+`
+
+// setupTimeout allows for the many calls of pcs in a setup. Each needs 1.6 s of processor time on Debian 13.
+const setupTimeout = 3 * pcmk.Bound
+
 func habitCases(style string) []lab.Case {
 	var cases []lab.Case
 	for tool, format := range formats {
@@ -77,6 +85,9 @@ func habitCases(style string) []lab.Case {
 			Run: func(ctx context.Context, t *lab.T) error {
 				c, err := pcmk.Found(ctx, t.Lab, nil)
 				if err != nil {
+					return err
+				}
+				if err := t.Lab.Install("/usr/local/sbin/systemctl", []byte(systemctl)); err != nil {
 					return err
 				}
 				a := &administrator{Managed: &pcmk.Managed{Cluster: c, Style: style}, tool: tool, holder: c.Node(1), left: c.Node(1)}
@@ -99,7 +110,8 @@ func (a *administrator) work(ctx context.Context) error {
 	err := harness.InTurn(
 		func() error { return startEmpty(ctx, a.Cluster) },
 		func() error {
-			return a.sh(ctx, fmt.Sprintf("keepone pacemaker setup --style %s --format %s >setup; %s", a.Style, formats[a.tool], loadSetup[a.tool]))
+			script := fmt.Sprintf("keepone pacemaker setup --style %s --format %s >setup; %s", a.Style, formats[a.tool], loadSetup[a.tool])
+			return a.shWithin(ctx, setupTimeout, script)
 		},
 		func() error { return a.AwaitReady(ctx) },
 		func() error { return a.sh(ctx, "keepone pacemaker setup --check") },
@@ -121,8 +133,12 @@ func (a *administrator) work(ctx context.Context) error {
 
 // sh runs commands, and waits until Pacemaker has acted on them.
 func (a *administrator) sh(ctx context.Context, script string) error {
+	return a.shWithin(ctx, pcmk.Bound, script)
+}
+
+func (a *administrator) shWithin(ctx context.Context, timeout time.Duration, script string) error {
 	variables := fmt.Sprintf("%s holder=%s other=%s left=%s", resourceVariables(a.Style), a.holder.Name, a.AnyUp(a.holder).Name, a.left.Name)
-	return a.CRM(ctx, a.Node(1), "sh", "-ec", strings.Join([]string{"cd " + pcmk.WorkFolder, variables, script, "crm_resource --wait --timeout 60s"}, "; "))
+	return a.CRMWithin(ctx, timeout, a.Node(1), "sh", "-ec", strings.Join([]string{"cd " + pcmk.WorkFolder, variables, script, "crm_resource --wait --timeout 60s"}, "; "))
 }
 
 type action = func(context.Context, *administrator) error

@@ -70,7 +70,12 @@ func (m *Managed) Maintained(ctx context.Context, manager string, do func() erro
 
 // CRM runs one of Pacemaker's own tools.
 func (m *Managed) CRM(ctx context.Context, n *lab.Node, argv ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, Bound) // pcs waits for the result
+	return m.CRMWithin(ctx, Bound, n, argv...) // pcs waits for the result
+}
+
+// CRMWithin is CRM with another timeout.
+func (m *Managed) CRMWithin(ctx context.Context, timeout time.Duration, n *lab.Node, argv ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	out, err := n.Exec(ctx, argv...)
 	m.Logf("%s: %s → %s", n.Name, strings.Join(argv, " "), strings.TrimSpace(out))
