@@ -89,6 +89,10 @@ func (w *writer) rollOrPower(r event.Record, knowsOfShutdown bool) note {
 	case r.What == event.RollHalted:
 		n.setSeverity(core.SeverityWarning)
 		n.advice = []string{w.running(), "Fix the cause. Then: `keepone roll resume`. To end the roll instead: `keepone roll stop`."}
+	case r.What == event.RollInterrupts:
+		n.setSeverity(core.SeverityWarning)
+		n.title = terminal.Capitalize(n.title)
+		n.what = terminal.Capitalize(n.what)
 	case r.What == event.OnBattery:
 		n.setSeverity(core.SeverityWarning)
 		n.advice = []string{w.running(), "Check the mains power. keepone shuts the cluster down by itself when the battery is low."}

@@ -134,6 +134,7 @@ var forms = map[core.EventKind][]form{
 		{RollBegun, "a roll begins: {detail}"},
 		{RollNodeDone, "{word} is rolled: {detail}"},
 		{RollStopsVMs, "{word} has VMs that can't migrate: {detail}"},
+		{RollInterrupts, "the roll has moved the front-end off {word} while it was busy: {detail}"},
 		{RollSkipsVMs, "the roll does not start {text}. {detail}"},
 		{RollHalted, "the roll has halted at {word}: {detail}"},
 		{RollResumed, "the roll is resumed by {text}"},

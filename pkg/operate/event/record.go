@@ -122,7 +122,8 @@ const (
 	RollBegun       What = "roll-begun"
 	RollNodeDone    What = "roll-node-done"
 	RollStopsVMs    What = "roll-stops-vms"
-	RollSkipsVMs    What = "roll-skips-vms" // it does not start the VMs that it has shut down
+	RollInterrupts  What = "roll-interrupts" // Detail names the operations of OpenNebula
+	RollSkipsVMs    What = "roll-skips-vms"  // it does not start the VMs that it has shut down
 	RollHalted      What = "roll-halted"
 	RollResumed     What = "roll-resumed"
 	RollStopOrdered What = "roll-stop-ordered"

@@ -136,6 +136,8 @@ type Answer struct {
 	State   core.RequestState // open: the request continues
 	Text    string
 	Same    bool `json:",omitempty"` // nothing was done, because the cluster was already as requested
+	// Interrupted is the sentence of Text about the operations that a move may have broken. It is set only inside keeponed.
+	Interrupted string `json:"-"`
 }
 
 // Config is a cluster document to check or to apply. It may contain plain-text passwords, which the daemon seals.

@@ -21,6 +21,8 @@ type Request struct {
 	Token    string // identifies the request in State
 	Within   string // token of the enclosing operation
 	Progress *Progress
+
+	quiescing *quiescing // nil: the request does not wait
 }
 
 // Do carries out a request for a service or a node, such as a switchover:
@@ -38,6 +40,7 @@ func (s *Server) Do(ctx context.Context, c Caller, ask op.Request, send func(any
 // DoWithin is Do for a request that is a part of an operation.
 func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within string, send func(any) error) (op.Answer, error) {
 	r := Request{Request: ask, Server: s, By: c.Name + " on " + string(s.Node), Token: s.Token(), Within: within, Progress: NewProgress(ctx, send)}
+	r.quiescing = &quiescing{}
 	if ask.Drill {
 		r.By += core.DrillSuffix
 	}
@@ -75,11 +78,20 @@ func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within 
 			answer.Text += ". " + risk
 		}
 	}
+	if text := r.quiescing.text(); text != "" && err == nil && answer.State != core.RequestRefused {
+		answer.Interrupted = text
+		answer.Text = strings.TrimPrefix(answer.Text+". "+text, ". ")
+	}
 	return answer, err
 }
 
 func (r Request) carryOut(ctx context.Context, manager core.Manager) (op.Answer, error) {
 	if manager == "" || manager == core.ManagerKeepone {
+		if r.wouldBeAccepted() {
+			if _, err := r.Quiesce(ctx); err != nil {
+				return op.Answer{}, err
+			}
+		}
 		return r.CommitAndFollow(ctx)
 	}
 	return r.Server.Manager(ctx, r)
@@ -95,7 +107,7 @@ func (r Request) CommitAndFollow(ctx context.Context) (op.Answer, error) {
 
 // Commit adds the request to State. The leader carries it out.
 func (r Request) Commit(ctx context.Context, kind core.RequestKind) error {
-	add := core.AddRequest{RequestKind: kind, Service: r.Service, Node: r.Node, For: r.For, Token: r.Token, By: r.By, Operation: r.Within, Basis: r.Basis}
+	add := r.command(kind)
 	// This node's State may be behind, so the leader compares again. Older members don't know this field.
 	if state := r.Server.Cluster.State(); state.HasTables() && (r.Shown.Holder != "" || r.Shown.Epoch != 0) {
 		if err := CheckShown(state, r.Request); err != nil {
@@ -104,6 +116,10 @@ func (r Request) Commit(ctx context.Context, kind core.RequestKind) error {
 		add.Epoch = state.Services[r.Service].Epoch
 	}
 	return r.Server.Commit(ctx, add)
+}
+
+func (r Request) command(kind core.RequestKind) core.AddRequest {
+	return core.AddRequest{RequestKind: kind, Service: r.Service, Node: r.Node, For: r.For, Token: r.Token, By: r.By, Operation: r.Within, Basis: r.Basis}
 }
 
 // Follow waits for the result of a committed request, and returns it.

@@ -70,6 +70,8 @@ type Server struct {
 	// Remarks are called before each request. Each returns nil, or a function that is called after the
 	// request with its error, and returns a sentence for the answer or "".
 	Remarks []func(context.Context, Caller, op.Request) func(error) string
+	// Quiesce waits briefly for the work inside a service, before a switchover or a drain moves it. It may be nil.
+	Quiesce func(ctx context.Context, service core.ServiceName, say func(string)) Quiesced
 	// RemovalChecks may refuse to remove a member, unless the request is forced.
 	RemovalChecks []func(context.Context, Caller, core.NodeName) error
 	// DocumentChecks may refuse a new cluster document. Its new secrets are not sealed yet.

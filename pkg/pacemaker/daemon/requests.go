@@ -162,6 +162,9 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 	if err != nil {
 		return op.Answer{}, err
 	}
+	if hasWaited, err := r.Quiesce(ctx); hasWaited || err != nil {
+		return r.again(ctx, err)
+	}
 	r.Progress.Say(fmt.Sprintf("Pacemaker: move %s from %s to %s", resource.Resource, g.Node, to))
 	if err := r.crm.Move(context.WithoutCancel(ctx), resource, to, moveLifetime); err != nil {
 		return op.Answer{}, err
@@ -332,7 +335,21 @@ func (r request) drain(ctx context.Context, state core.State) (op.Answer, error)
 			return op.Answer{}, err
 		}
 	}
+	if hasWaited, err := r.Quiesce(ctx); hasWaited || err != nil {
+		return r.again(ctx, err)
+	}
 	return r.standby(ctx, true, state.Nodes[r.Node].Standby)
+}
+
+// again repeats the checks of a request after its wait, unless that has failed.
+func (r request) again(ctx context.Context, failure error) (op.Answer, error) {
+	if failure != nil {
+		return op.Answer{}, failure
+	}
+	if err := requests.CheckShown(r.Server.Cluster.State(), r.Request.Request); err != nil {
+		return op.Answer{}, err
+	}
+	return r.withPacemaker(ctx)
 }
 
 // hasOtherNode reports whether keepone would let a service run on another node than the one to be drained.

@@ -1,5 +1,5 @@
 // Package drain migrates the VMs of a node that is drained, and returns its host to use afterwards. It also predicts which
-// VMs can't migrate.
+// VMs can't migrate, and makes a planned move of the front-end wait for OpenNebula's operations.
 package drain
 
 import (
@@ -21,11 +21,13 @@ type Server struct {
 func (s *Server) Handle() {
 	s.RemovalChecks = append(s.RemovalChecks, s.checkRemoval)
 	s.Remarks = append(s.Remarks, s.remark)
+	s.Quiesce = s.awaitOperations
 	requests.Handle(s.Server, opennebula.MethodGuests, api.AccessChange, s.moveGuests)
 	requests.Handle(s.Server, opennebula.MethodReturnHost, api.AccessChange, s.returnHost)
 	requests.Handle(s.Server, opennebula.MethodDomains, api.AccessChange, s.allDomains)
 	requests.Handle(s.Server, opennebula.MethodPredictMigration, api.AccessChange, s.predictMigration)
 	requests.HandleWork(s.Server, workCountGuests, s.countGuestsHere)
+	requests.HandleWork(s.Server, workListOperations, s.listOperationsHere)
 	requests.HandleWork(s.Server, workMoveGuests, s.moveGuestsHere)
 	requests.HandleWork(s.Server, workEnableHost, s.enableHostHere)
 	requests.HandleWork(s.Server, workAllDomains, s.allDomainsHere)

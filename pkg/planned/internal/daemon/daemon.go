@@ -81,6 +81,12 @@ func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table
 // Request makes the same request as an operator, and does not wait for the result. The request is refused if its plan has
 // changed since state, because this node may have been stalled while another leader finished the plan.
 func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r op.Request) error {
+	_, err := d.RequestWithAnswer(ctx, state, by, r)
+	return err
+}
+
+// RequestWithAnswer is Request for a caller that needs the answer.
+func (d *Daemon) RequestWithAnswer(ctx context.Context, state *core.State, by string, r op.Request) (op.Answer, error) {
 	if state.Level >= core.LevelPatience {
 		r.Basis = core.RowVersion{Table: planned.PowerTable.Name, Key: planned.Key}
 		if event.PlanOf(by) == event.PlanRoll {
@@ -95,7 +101,7 @@ func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r op
 	if err == nil && (answer.State == core.RequestRefused || answer.State == core.RequestFailed) {
 		err = errors.New(answer.Text)
 	}
-	return err
+	return answer, err
 }
 
 // Call runs a method of another feature.

@@ -47,8 +47,12 @@ var NextStep = map[planned.Step]planned.Step{planned.StepFlag: planned.StepGuest
 // DrainServices drains a node, and waits until its services run on other nodes.
 func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName, by string) step.Result {
 	if !state.Nodes[node].Standby {
-		if err := d.Request(ctx, state, by, op.Request{Kind: core.RequestDrain, Node: node}); err != nil {
+		answer, err := d.RequestWithAnswer(ctx, state, by, op.Request{Kind: core.RequestDrain, Node: node})
+		if err != nil {
 			return step.WaitFor(err)
+		}
+		if answer.Interrupted != "" {
+			return step.Result{Outcome: step.Recorded, Interrupted: answer.Interrupted}
 		}
 		now := d.Cluster.State()
 		state = &now

@@ -28,6 +28,8 @@ const (
 type Result struct {
 	Outcome Outcome
 	Reason  string // what a step waits for, for operators
+	// Interrupted is a sentence about the operations that a drain may have broken. The caller adds it to the history.
+	Interrupted string
 }
 
 // IsDone reports whether the next step may begin.
