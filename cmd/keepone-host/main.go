@@ -1,6 +1,6 @@
 // Command keepone-host is keepone's program in the container of an OpenNebula front-end. OpenNebula's
-// host hook runs it to have hosts fenced, and each of OpenNebula's drivers runs it when it starts. On a standalone KVM
-// host it watches for a storage fence.
+// host hook runs it to have hosts fenced, and each of OpenNebula's drivers runs it when it starts. keeponed has it
+// copy the UEFI variables and kernels of VMs. On a standalone KVM host it watches for a storage fence, and for VMs that crash.
 package main
 
 import (
@@ -10,9 +10,11 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"text/tabwriter"
 
+	"github.com/keepone-ha/keepone/cmd/keepone-host/internal/vmfiles"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
@@ -23,7 +25,7 @@ const usage = `Usage: keepone-host fence [HOST]   fence a host, and wait until i
        keepone-host state HOST     is the host fenced now?
        keepone-host list           show the hosts that keepone can fence
        keepone-host drivers        show OpenNebula's drivers that can't start
-       keepone-host watch-ceph     on a KVM host: destroy its VMs on Ceph if Ceph refuses the host
+       keepone-host watch-ceph     on a KVM host: destroy its VMs on Ceph if Ceph refuses the host, and report crashes
        keepone-host version
 
 Without HOST, fence reads from standard input what OpenNebula passes to fence_host.sh.
@@ -65,8 +67,15 @@ func run(ctx context.Context, dir string, args []string, in io.Reader, out io.Wr
 		return nil
 	}
 	if len(args) == 1 && args[0] == "watch-ceph" {
+		var watching sync.WaitGroup
+		crashes := &crashPublisher{log: &libvirt.CrashLog{}, list: libvirt.CrashList, mark: crashedMark}
+		watching.Go(func() { crashes.run(ctx, out) })
 		watchCeph(ctx, libvirt.Host{Run: libvirt.Here}, out)
+		watching.Wait()
 		return nil
+	}
+	if len(args) > 0 && args[0] == "vm-files" {
+		return runForVMFiles(ctx, vmfiles.Store{Dir: vmfiles.Dir}, vmfiles.OverSSH, args[1:], in, out)
 	}
 	request, err := parse(args, in)
 	if err != nil {

@@ -16,3 +16,6 @@ const (
 	EventUnprotected EventKind = "unprotected" // VMs would not restart after the loss of their host
 	EventProtected   EventKind = "protected"   // those VMs are protected again
 )
+
+// EventCrash records that VMs have crashed on a healthy host. The holder of the front-end adds it from LevelPatience on.
+const EventCrash EventKind = "crash"

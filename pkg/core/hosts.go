@@ -97,6 +97,8 @@ type GuestsSpec struct {
 	StartsPerHost int           `json:",omitempty"` // at the same time; the restart derives its default from each host's size
 	// NoStorageFence means that the VMs of a host whose fence devices do not respond wait for an operator.
 	NoStorageFence bool `json:",omitempty"`
+	// NoCrashRestart means that a VM whose process dies on a healthy host is only reported.
+	NoCrashRestart bool `json:",omitempty"`
 }
 
 // The defaults of GuestsSpec.

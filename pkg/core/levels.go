@@ -267,6 +267,7 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"After":          levelGuests,
 		"StartsPerHost":  levelGuests,
 		"NoStorageFence": levelStorageFence,
+		"NoCrashRestart": levelPatience,
 	},
 }
 

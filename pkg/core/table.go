@@ -221,7 +221,7 @@ func (c SetRow) needsLeader(s *State) bool {
 // memberEvents are the kinds of event that any member may add with a row.
 var memberEvents = []EventKind{
 	"", EventConfig, EventVolume, EventBackup, EventGuests, EventRoll, EventPower, EventStorageFence,
-	EventDriverFailed, EventDriverWorks, EventUnmonitored, EventMonitored, EventUnprotected, EventProtected,
+	EventDriverFailed, EventDriverWorks, EventUnmonitored, EventMonitored, EventUnprotected, EventProtected, EventCrash,
 }
 
 // putRow stores a row. Rows that change in a loop over a map must all get the same version, because

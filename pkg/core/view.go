@@ -116,6 +116,8 @@ type HostView struct {
 	LastHeard  time.Duration `json:",omitempty"`
 	// ShuttingDown means that its last heartbeat has announced a shutdown.
 	ShuttingDown bool `json:",omitempty"`
+	// HasCrash means that one of its VMs is down after a crash, according to its last heartbeat.
+	HasCrash bool `json:",omitempty"`
 }
 
 // Liveness is the state of a node as its heartbeats show it.

@@ -49,6 +49,7 @@ var classes = map[core.EventKind]class{
 	core.EventBackup:       classOwn,
 	core.EventRepair:       classOwn,
 	core.EventGuests:       classOwn,
+	core.EventCrash:        classOwn,
 	core.EventRoll:         classOwn,
 	core.EventPower:        classOwn,
 	core.EventDriverFailed: classOwn,

@@ -41,6 +41,8 @@ func (g *grouping) addSingle(r event.Record) {
 		g.addRequest(r)
 	case core.EventGuests:
 		g.addVMs(r)
+	case core.EventCrash:
+		g.begin(IncidentWarning, r.Summary, r).addLine(r, w.sentence(r))
 	case core.EventMaintenance:
 		g.addMaintenance(r)
 	case core.EventProblem:

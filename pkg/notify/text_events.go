@@ -136,6 +136,10 @@ func (w *writer) plain(r event.Record) note {
 		n.advice = []string{"No service is moved or restarted until it expires. `keepone maintenance off` turns it off."}
 	case event.MemberJoined, event.MemberRemoved:
 		n.title = r.Text("")
+	case event.VMsCrashed:
+		n.setSeverity(core.SeverityWarning)
+		n.title = r.Summary
+		n.advice = []string{terminal.Capitalize(r.Detail) + "."}
 	case event.RestoreDrillFailed:
 		n.setSeverity(core.SeverityWarning)
 		n.title = "Restore drill failed"

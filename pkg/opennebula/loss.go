@@ -30,6 +30,8 @@ type Setup struct {
 	MonitorPort int       `json:",omitempty"`
 	// StorageFence is set by a setup from core.LevelStorageFence on.
 	StorageFence bool `json:",omitempty"`
+	// CrashesSince is the time of the first setup from core.LevelPatience on. keepone handles the crashes of VMs after it.
+	CrashesSince time.Time `json:",omitzero"`
 }
 
 // Restarts returns the setup of a service, and whether keepone restarts its virtual machines.

@@ -171,6 +171,8 @@ const (
 	ReasonHostDisabled       ReasonKind = "host-disabled"
 	ReasonNoFenceDevice      ReasonKind = "no-fence-device"
 	ReasonFenceUntested      ReasonKind = "fence-untested"
+	ReasonNotCopied          ReasonKind = "not-copied"
+	ReasonRestartLimit       ReasonKind = "restart-limit"
 	ReasonNoStorageFence     ReasonKind = "no-storage-fence"
 	ReasonStorageFenceBroken ReasonKind = "storage-fence-broken"
 )

@@ -27,7 +27,7 @@ const (
 var Status = report.Feature{
 	Fields: []report.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []report.Member{Forecasts},
 	Describe: describe, Problems: problems, Print: printLosses, Metrics: []report.Metric{guestsDown},
-	Alerts: []report.Alert{DriverAlert, MonitoringAlert},
+	Alerts: []report.Alert{DriverAlert, MonitoringAlert, crashAlert},
 }
 
 func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {

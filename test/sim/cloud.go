@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
@@ -23,6 +24,7 @@ import (
 //	cloud_client.go      the API for the restart; xmlrpc.go has it for everything else
 //	guests.go            what really runs, and what a daemon can learn about that
 //	guest_users.go       what users do with VMs
+//	guest_crashes.go     VMs that end on a healthy host
 //	guest_operator.go    what an operator repairs by hand
 //	guest_checks.go      the guarantees
 
@@ -51,6 +53,7 @@ type cloudHost struct {
 	logins       time.Duration // when its sshd has started
 	sessions     []*session
 	deployments  []*deployment
+	crashes      map[int]libvirt.Crash // in libvirt's logs, which outlast a reboot
 	libvirtHangs bool
 	hungAt       time.Duration // when its libvirt has last failed to respond
 	// initByRollback means that the database was turned back to a moment at which the host's agent was being started.

@@ -128,6 +128,16 @@ func (o onedOf) ReportLost(ctx context.Context, host int, others []int) error {
 	})
 }
 
+func (o onedOf) ReportDown(ctx context.Context, host int, vms map[int]string) error {
+	var others []int
+	for _, g := range o.c.vms {
+		if _, isReported := vms[g.id]; !isReported {
+			others = append(others, g.id)
+		}
+	}
+	return o.ReportLost(ctx, host, others)
+}
+
 func (o onedOf) ReportRunning(ctx context.Context, host, vm int, _ string) error {
 	return o.run(ctx, func() {
 		g := o.c.vms[vm]

@@ -24,6 +24,7 @@ const (
 	limitFault       = "Another part is faulty too, such as a link, a daemon or libvirt"
 	limitLock        = "A foreign client has the volume's lock"
 	limitDamaged     = "The service or the VM fails wherever it starts"
+	limitRestarts    = "A VM was [restarted five times](opennebula.md#limit-of-restarts) within an hour"
 	limitFrontEnd    = "VMs wait for the front-end"
 	limitRollback    = "The volume is rolled back, or a VM is unconfirmed since"
 	limitInterrupted = "A failover has interrupted an operation of OpenNebula"
@@ -77,6 +78,7 @@ var (
 	excuseLostLog          = newExcuse("a recovery has lost the newest entries", limitRecover)
 	excuseLostDriver       = newExcuse("its driver ended with the front-end", limitInterrupted)
 	excuseUnconfirmed      = newExcuse("it is unconfirmed since a rollback", limitRollback)
+	excuseRestartLimit     = newExcuse("it has reached its limit of restarts", limitRestarts)
 	excuseFailedStart      = newExcuse("its start has failed on a healthy host", limitDamaged)
 	excuseFailedMigration  = newExcuse("it runs on the target of a failed migration", limitInterrupted)
 	excuseClearedBlocklist = newExcuse("an operator has cleared the blocklist", limitCleared)

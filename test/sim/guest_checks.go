@@ -25,6 +25,7 @@ const (
 type guestWatch struct {
 	byHand        handwork
 	lostWithHost  bool          // a machine that it was active on has lost its power or Ceph since it last ran well
+	hasCrashed    bool          // since it last ran well
 	loginKilledBy *daemon       // the run of keeponed that has killed the login of its driver, which then did not respond
 	couldRun      time.Duration // since then it is down although it could run; 0: it runs, or it can't
 	unnoticed     time.Duration // since then it is down, and the status could name it; 0: it runs, or it was named
@@ -177,7 +178,7 @@ func (c *cloud) checkGuests() {
 	unconfirmed := opennebula.UnconfirmedOf(state, service(0))
 	awaitsUPS := w.shedGuestsMayWait()
 	for _, g := range c.vms {
-		if g.terminated || !c.isDown(g) {
+		if g.terminated || g.isOffOnPurpose || !c.isDown(g) {
 			g.couldRun, g.unnoticed = 0, 0
 			w.excused.during(0, g, "")
 			isConfirmed := atWork && compared && !c.hostOf(g).n.seemsOff()
@@ -190,6 +191,9 @@ func (c *cloud) checkGuests() {
 				g.copyOn(c.hostOf(g).n).disowned = false
 			}
 			continue
+		}
+		if g.byHand == noHandwork && c.hasReachedLimit(g) {
+			g.byHand = afterRestartLimit
 		}
 		isShed := awaitsUPS && isBeingStopped(state, g)
 		attended := atWork && !state.Maintenance.On && w.plan() == "" && !isShed
@@ -223,7 +227,7 @@ func (c *cloud) checkGuests() {
 // the cluster before keepone had recorded its loss.
 func (c *cloud) isWatched(state *core.State, g *guest) bool {
 	loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), c.hostOf(g).n.name))
-	return c.isInCluster(state, g) || slices.Contains(loss.Value.DownVMs(), g.id)
+	return (c.isInCluster(state, g) && !c.hasCrashedUnseen(g)) || slices.Contains(loss.Value.DownVMs(), g.id)
 }
 
 // isInCluster reports whether the machine of a VM is a member or a standalone host. keepone has no proof for any other.
@@ -263,7 +267,7 @@ func (c *cloud) restartExcuse(g *guest) excuse {
 	switch {
 	case g.byHand != noHandwork:
 		return g.byHand.excuse()
-	case c.w.faults.lasting > 0:
+	case c.w.faults.lasting > 0, c.hasCrashedUnseen(g):
 		return excuseOtherFault
 	case !c.isInCluster(c.w.raft.newest(), g) || c.mayRunOnRemovedNode(g):
 		return excuseRemovedNode
@@ -392,6 +396,9 @@ func (c *cloud) unsettled() string {
 	}
 	if list := opennebula.UnconfirmedOf(c.w.raft.newest(), service(0)); !list.IsEmpty() {
 		return fmt.Sprintf("keepone has not confirmed the VMs %v", list.VMs)
+	}
+	if down := opennebula.CrashedOf(c.w.raft.newest(), service(0)).DownVMs(); len(down) > 0 {
+		return fmt.Sprintf("keepone still has to restart the crashed VMs %v", down)
 	}
 	if left := c.stoppedByKeepone(); !left.IsEmpty() {
 		return fmt.Sprintf("keepone still has to start the VMs %v", left.All())

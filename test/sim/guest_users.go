@@ -11,6 +11,8 @@ import (
 var guestCommands = []command{
 	{name: "vm-restarts", begin: ofGuest(guestRestarts)},
 	{name: "vm-ends", begin: ofGuest(guestEnds)},
+	{name: "vm-crashes", begin: ofGuest(guestCrashes)},
+	{name: "vm-shuts-down", begin: ofGuest(guestShutsDown)},
 	{name: "vm-backup", begin: ofGuest(guestBackup)},
 	{name: "vm-migrates", begin: ofGuest(guestMigrates)},
 	{name: "vm-locked", begin: ofGuest(guestLocked)},

@@ -42,9 +42,12 @@ type guest struct {
 	writesOutsideCeph bool
 
 	// What its user wants.
-	lock       oned.Lock
-	terminated bool // the user has asked for its end
-	deleted    bool // that is complete, and another VM may have its disks
+	lock           oned.Lock
+	terminated     bool // the user has asked for its end
+	deleted        bool // that is complete, and another VM may have its disks
+	isOffOnPurpose bool // the user has shut it down from inside
+
+	restarts []time.Duration // after a crash or a loss
 
 	guestWatch
 }
@@ -121,6 +124,7 @@ func (c *cloud) addCopy(g *guest, n *node, disks []string) *guestCopy {
 	p.client = fmt.Sprintf("%s:0/%d", linkAddr(n.id, 0), firstNonce+p.id)
 	g.copies = slices.DeleteFunc(g.copies, func(other *guestCopy) bool { return !other.runs() })
 	g.copies = append(g.copies, p)
+	c.hosts[n.id].logChange(g, true)
 	for _, name := range disks {
 		c.open(g, p, name)
 	}
@@ -141,6 +145,7 @@ func (c *cloud) endCopy(g *guest, n *node) {
 		return
 	}
 	c.closeDisks(p)
+	c.hosts[n.id].logChange(g, false)
 	g.copies = slices.DeleteFunc(g.copies, func(other *guestCopy) bool { return other == p })
 }
 
@@ -185,6 +190,8 @@ func (c *cloud) start(g *guest, n *node) bool {
 		return false
 	}
 	c.checkStart(g, n)
+	c.checkStartIsWanted(g)
+	c.noteRestart(g)
 	waits := ""
 	for _, name := range g.d.Needs.Images {
 		if disk := c.disks[name]; disk.owner != "" && !disk.cut && !c.w.ceph.banned(disk.owner) {
@@ -202,6 +209,9 @@ func (c *cloud) founding(state *core.State) (all []core.Command) {
 		return nil
 	}
 	value := opennebula.Setup{Pools: []string{"one"}, StorageFence: state.Level >= core.LevelStorageFence}
+	if state.Level >= core.LevelPatience {
+		value.CrashesSince = time.Unix(0, 0).UTC()
+	}
 	setup, _ := opennebula.Setups.Put(state, string(service(0)), value) // the values can be encoded
 	all = append(all, setup)
 	for _, n := range c.w.hosts {
@@ -225,6 +235,9 @@ func (c *cloud) heartbeat(h *node) {
 	if h.leaving {
 		beat.Flags = guard.HostShuttingDown
 	}
+	if c.hosts[h.id].hasCrash() {
+		beat.Flags |= guard.HostHasCrash
+	}
 	for _, n := range c.w.nodes {
 		if !h.isLost() && n.alive() {
 			n.heard(beat, 0)
@@ -244,6 +257,7 @@ func (d *daemon) guests() frontend.Guests {
 	return frontend.Guests{
 		Cloud:        cloud,
 		ListDomains:  func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
+		ListCrashes:  d.listCrashes,
 		Hypervisor:   d.n.hypervisor,
 		Locks:        guestLocks{c, d},
 		Fences:       d.storageFences(),
@@ -251,6 +265,13 @@ func (d *daemon) guests() frontend.Guests {
 		LockedImages: fenceCeph{c, d.n}.lockedImages,
 		OwnView:      func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
 	}
+}
+
+func (d *daemon) listCrashes(context.Context) ([]libvirt.Crash, error) {
+	if d.n.w.cloud == nil {
+		return nil, nil
+	}
+	return d.n.w.cloud.hosts[d.n.id].listCrashes(), nil
 }
 
 // listVMs returns the VMs of this node for the comparison with the database.
@@ -358,6 +379,9 @@ func (c *cloud) runOverSSH(ctx context.Context, n *node, script string) (code in
 func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int, output string) {
 	if strings.Contains(script, "outcome=") {
 		return 0, c.stopDomains(ctx, n, script)
+	}
+	if strings.Contains(script, libvirt.CrashList) {
+		return 0, c.hosts[n.id].crashList()
 	}
 	if strings.Contains(script, "| gzip") {
 		return 0, c.dumpDomains(n)

@@ -146,6 +146,8 @@ var manual = []struct {
 	{"Virtual machines, with `guests`", []usage{
 		{"vm-restarts", "NODE", "A user powers off the first VM that runs there, and starts it. That takes 3 s"},
 		{"vm-ends", "NODE", "That VM exits, and the node reports that to OpenNebula, as during its shutdown"},
+		{"vm-crashes", "NODE", "The qemu of that VM is killed"},
+		{"vm-shuts-down", "NODE", "Its user shuts that VM down from inside, and starts it at the end of the fault"},
 		{"vm-backup", "NODE", "OpenNebula makes a backup of that VM for 3 s"},
 		{"vm-migrates", "NODE", "OpenNebula migrates that VM live to the next machine. The VM arrives after 3 s, and the source reports that 0.5 s later"},
 		{"vm-locked", "NODE [LEVEL]", "A user locks that VM at the level `use`, `manage` or `admin`"},

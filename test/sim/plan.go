@@ -75,6 +75,12 @@ func Draw(seed uint64) Plan {
 	for range predictionEpisodes {
 		p.Episodes = append(p.Episodes, drawPrediction(rng, shape))
 	}
+	if shape.Guests > 0 {
+		for range crashEpisodes {
+			p.Episodes = append(p.Episodes, drawCrash(rng, shape))
+		}
+		p.Episodes = append(p.Episodes, drawPrediction(rng, shape)) // for VMs that may be near their limit of restarts
+	}
 	return p
 }
 

@@ -43,6 +43,12 @@ var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebul
 		value:  func(s core.ServiceSpec) any { return !s.Guests.NoStorageFence },
 		effect: EffectAtOnce,
 	},
+	{
+		key: "restart_crashed", kind: kindBool, example: "false",
+		about:  "Restart a VM whose qemu dies on a healthy host. Otherwise the crash is only reported",
+		value:  func(s core.ServiceSpec) any { return !s.Guests.NoCrashRestart },
+		effect: EffectAtOnce,
+	},
 }}
 
 // The values of [service.opennebula] reconcile. The default is stored as "".
@@ -90,6 +96,7 @@ func readGuests(s section) (g core.GuestsSpec) {
 	}
 	g.StartsPerHost = s.number("starts_per_host", 0, 1, maxStartsPerHost)
 	g.NoStorageFence = !s.booleanOr("storage_fence", true)
+	g.NoCrashRestart = !s.booleanOr("restart_crashed", true)
 	return g
 }
 

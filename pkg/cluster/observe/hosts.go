@@ -15,8 +15,8 @@ type hostRecord struct {
 	boot         core.BootID
 	earlierBoots []core.BootID // oldest first
 	returning    returningBoot
-	seq          uint64 // the highest one of the boot
-	shuttingDown bool   // according to that heartbeat
+	seq          uint64      // the highest one of the boot
+	flags        guard.Flags // of that heartbeat
 }
 
 // returningBoot counts the heartbeats of an earlier boot that have arrived since the last one of the present boot.
@@ -38,7 +38,7 @@ func (o *Observer) HeardHost(a guard.Arrival) {
 	defer o.mu.Unlock()
 	r := o.hosts[a.Heartbeat.Node]
 	if r.accepts(a.Heartbeat) {
-		r.noteShutdown(a.Heartbeat)
+		r.noteFlags(a.Heartbeat)
 		r.heard, r.boot = max(r.heard, a.At), a.Heartbeat.BootID
 		r.returning = returningBoot{}
 		o.gaps.heard(a)
@@ -46,14 +46,14 @@ func (o *Observer) HeardHost(a guard.Arrival) {
 	o.hosts[a.Heartbeat.Node] = r
 }
 
-// noteShutdown records whether the host has announced a shutdown. Only the newest heartbeat counts, because a slow link
+// noteFlags records what the host has announced. Only the newest heartbeat counts, because a slow link
 // may deliver an older one after it.
-func (r *hostRecord) noteShutdown(h guard.Heartbeat) {
+func (r *hostRecord) noteFlags(h guard.Heartbeat) {
 	if h.BootID == r.boot && h.Seq <= r.seq {
 		return
 	}
 	r.seq = h.Seq
-	r.shuttingDown = h.Flags&guard.HostShuttingDown != 0
+	r.flags = h.Flags
 }
 
 // accepts reports whether a heartbeat counts, and remembers the boot that it replaces.
@@ -110,7 +110,8 @@ func (o *Observer) hostViews(spec core.Spec, now boottime.Time) map[core.NodeNam
 		heard := r.heard != 0 && r.heard >= o.since
 		all[host.Name] = core.HostView{
 			Live: livenessOf(heard, silent, timing), Silent: silent, BootID: r.boot,
-			NeverHeard: !heard, LastHeard: heartbeatAge(r.heard, now), ShuttingDown: r.shuttingDown,
+			NeverHeard: !heard, LastHeard: heartbeatAge(r.heard, now),
+			ShuttingDown: r.flags&guard.HostShuttingDown != 0, HasCrash: r.flags&guard.HostHasCrash != 0,
 		}
 	}
 	return all

@@ -36,6 +36,8 @@ type Domain struct {
 	Unknown []Part
 	// Files are in the VM's directory, and the VM writes them. Another host has them only on a shared file system.
 	Files []string
+	// Variables is the file of its UEFI variables if that is in the VM's directory. Files contains it too.
+	Variables string
 }
 
 // portableDrivers are the values of TM_MAD whose disks any host can open.
@@ -112,6 +114,9 @@ func (r *domainReader) readBootSetting(e domainElement) {
 		r.require(r.needs.BootFiles && r.isOwn(path), name, path)
 	case "nvram":
 		r.addFile(name, path)
+		if r.isOwn(path) {
+			r.Variables = path
+		}
 	default:
 		r.require(false, name, path)
 	}

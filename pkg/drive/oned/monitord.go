@@ -6,7 +6,9 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -42,6 +44,20 @@ func (c *Client) ReportLost(ctx context.Context, host int, others []int) error {
 		text.WriteString(line)
 	}
 	text.WriteString("SYNC_STATE=yes\nMISSING_STATE=UNKNOWN\n")
+	return c.report(ctx, host, text.String())
+}
+
+// ReportDown makes OpenNebula set some VMs of a host from RUNNING to UNKNOWN. vms contains the name of each in libvirt, which
+// oned stores.
+func (c *Client) ReportDown(ctx context.Context, host int, vms map[int]string) error {
+	var text strings.Builder
+	for _, vm := range slices.Sorted(maps.Keys(vms)) {
+		line, err := stateLine(vm, vms[vm], "FAILURE")
+		if err != nil {
+			return err
+		}
+		text.WriteString(line)
+	}
 	return c.report(ctx, host, text.String())
 }
 

@@ -69,7 +69,7 @@ WantedBy=multi-user.target
 // watchUnitText is a unit of its own, because the guard starts no processes.
 const watchUnitText = `# Installed by "keepone host add", and removed by "keepone host remove".
 [Unit]
-Description=keepone: destroy the VMs of this KVM host if it is cut off from Ceph
+Description=keepone: report crashed VMs of this KVM host, and destroy its VMs if it is cut off from Ceph
 After=network.target
 
 [Service]

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"os"
 	"sync"
 	"time"
 )
@@ -10,6 +11,13 @@ import (
 // taken, but such a host gets no acknowledgements, so it never accepts maintenance mode. Older daemons ignore the flags of
 // a host.
 const HostShuttingDown = MaintenanceAccepted
+
+// HostHasCrash is the flag with which the guard of a standalone host announces that a VM is down after a crash. Such a host has
+// no daemon, so the bit is free.
+const HostHasCrash = DaemonHealthy
+
+// crashedMark is the file that `keepone-host watch-ceph` creates for HostHasCrash.
+const crashedMark = "/run/keepone-crashed"
 
 const (
 	// announcements is how many heartbeats have HostShuttingDown, because a datagram may be lost.
@@ -36,19 +44,24 @@ func (p *Process) RunOnHost(ctx context.Context) error {
 		case <-running.Done():
 		}
 	})
-	p.guard.Links = &announcingLinks{Links: p.guard.Links, shutdown: ctx.Done(), announced: stop}
+	p.guard.Links = &announcingLinks{Links: p.guard.Links, shutdown: ctx.Done(), announced: stop, crashedMark: crashedMark}
 	return p.Run(running)
 }
 
-// announcingLinks adds HostShuttingDown to the heartbeats once shutdown is closed.
+// announcingLinks adds HostShuttingDown to the heartbeats once shutdown is closed, and HostHasCrash while crashedMark exists.
 type announcingLinks struct {
 	Links
 	shutdown  <-chan struct{}
 	announced func() // called with the last announcement
 	sent      int
+
+	crashedMark string // on a tmpfs, so that no disk can delay a heartbeat
 }
 
 func (l *announcingLinks) SendHeartbeat(h Heartbeat) {
+	if _, err := os.Lstat(l.crashedMark); err == nil {
+		h.Flags |= HostHasCrash
+	}
 	select {
 	case <-l.shutdown:
 		h.Flags |= HostShuttingDown

@@ -3,6 +3,8 @@ package guard
 import (
 	"context"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -38,6 +40,28 @@ func TestHostAnnouncesItsShutdown(t *testing.T) {
 	}
 	stop()
 	h.waitHeartbeat("the host announces its shutdown", func(b Heartbeat) bool { return b.Flags&HostShuttingDown != 0 })
+}
+
+// sentFlags records the flags of the last heartbeat.
+type sentFlags struct {
+	Links
+	flags Flags
+}
+
+func (s *sentFlags) SendHeartbeat(h Heartbeat) { s.flags = h.Flags }
+
+func TestHostAnnouncesACrashedVM(t *testing.T) {
+	sent := &sentFlags{}
+	links := &announcingLinks{Links: sent, crashedMark: filepath.Join(t.TempDir(), "crashed")}
+	links.SendHeartbeat(Heartbeat{})
+	before := sent.flags
+	if err := os.WriteFile(links.crashedMark, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	links.SendHeartbeat(Heartbeat{})
+	if before != 0 || sent.flags != HostHasCrash {
+		t.Errorf("the flags are %b without the mark, and %b with it", before, sent.flags)
+	}
 }
 
 func TestHostWithoutConfigurationExits(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
@@ -42,7 +43,9 @@ func accessOf(d *feature.Daemon) *access.Daemon {
 		},
 	}
 	locks := helperLocks{d.Helpers, d.Ceph}
+	crashLog := &libvirt.CrashLog{}
 	a.Guests = Guests{
+		ListCrashes:   func(context.Context) ([]libvirt.Crash, error) { return crashLog.Crashes(time.Now()) },
 		Cloud:         func(service core.ServiceName) (restart.Cloud, error) { return a.Client(service) },
 		ListDomains:   func(ctx context.Context) (libvirt.Domains, error) { return libvirt.List(ctx, libvirt.Here) },
 		ListForeign:   listForeignHere,
@@ -79,8 +82,8 @@ func frontEndsOf(d *feature.Daemon) FrontEnds {
 		Run: func(ctx context.Context, service core.ServiceName, as oned.User, argv []string, in io.Reader) (int, string, error) {
 			return d.Containers.ExecAs(ctx, service, as.UID, as.GID, argv, in)
 		},
-		RunLowPriority: d.Containers.ExecLowPriority,
-		Program:        func() ([]byte, error) { return os.ReadFile(filepath.Join(d.Programs, "keepone-host")) },
+		StreamLowPriority: d.Containers.StreamLowPriority,
+		Program:           func() ([]byte, error) { return os.ReadFile(filepath.Join(d.Programs, "keepone-host")) },
 	}
 }
 

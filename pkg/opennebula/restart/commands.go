@@ -42,6 +42,7 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventor
 	}
 	r.verifyStorageFences(ctx, s, p)
 	r.cutOff(ctx, state, s, losses, p)
+	r.cutOffCrashed(ctx, state, s, p)
 	for _, batch := range s.batches(p) {
 		results := make([]error, len(batch))
 		var sending clock.Group
@@ -105,27 +106,6 @@ func (r *Restarter) unchanged(state *core.State, s *inventory) bool {
 	})
 }
 
-// reportLost makes OpenNebula set the VMs of a host to UNKNOWN, if the plan has that command for one of them. On a host that
-// is up, the other VMs keep their state.
-func (r *Restarter) reportLost(ctx context.Context, s *inventory, h *host, p plan) error {
-	var others []int
-	isDue := false
-	for _, vm := range s.VMs {
-		switch {
-		case vm.HostID != h.ID:
-		case p[vm.ID].command == vmstate.ReportLost:
-			isDue = true
-		case !s.hostFor(vm.ID, h.ID).isOff():
-			others = append(others, vm.ID)
-		}
-	}
-	// The report would set the VMs to UNKNOWN that a partial list omits. The next pass lists all.
-	if !isDue || (s.isPartial && !h.isOff()) {
-		return nil
-	}
-	return r.Cloud.ReportLost(ctx, h.ID, others)
-}
-
 // isRetry reports whether the command starts a VM on the host on which OpenNebula lists it.
 func isRetry(command vmstate.Command) bool {
 	return command == vmstate.Resume || command == vmstate.Retry
@@ -140,6 +120,9 @@ func (v *vmRecord) isTooSoon(now time.Time) bool {
 func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, vm int, record *vmRecord, decided decision) error {
 	d := s.Details[vm]
 	if record.isTooSoon(clock.Now(ctx)) {
+		return nil
+	}
+	if decided.command == vmstate.Migrate && !r.hasFilesOn(ctx, s, vm, record, decided.target) {
 		return nil
 	}
 	action := cloud.Action{VM: vm, Command: decided.command, Seen: d}
@@ -162,6 +145,8 @@ func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, v
 		message := "command for a VM of a lost host"
 		if s.stopped.has(vm) {
 			message = "command for a VM that keepone has shut down"
+		} else if slices.Contains(s.crashes.DownVMs(), vm) {
+			message = "command for a VM that has crashed"
 		}
 		r.Log.Info(message, "service", string(r.Service), "vm", vm, "state", vmstate.Of(d).Name,
 			"host", d.Last().Host, "command", string(decided.command))

@@ -34,7 +34,7 @@ func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *inventory,
 		}
 		for _, vm := range vms {
 			decided, planned := p[vm]
-			isAboutToStart := decided.target != nil || decided.command.Starts()
+			isAboutToStart := (decided.target != nil && !decided.isDeferred) || decided.command.Starts()
 			isOnLostHost := planned && s.Details[vm].Last().HostID == l.host.ID
 			if isAboutToStart && isOnLostHost && !r.trackVM(s, vm).cut {
 				due = append(due, vm)

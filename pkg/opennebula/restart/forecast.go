@@ -165,9 +165,12 @@ func (s *inventory) simulateLoss(lost *host, results requirementResults) (powere
 
 // kindOfWait classifies a decision of the policy to wait.
 func (c vmCase) kindOfWait(d decision) opennebula.ReasonKind {
-	kind, _ := vmstate.ClassifyObstacle(c.details, c.own.Offer, c.Storage)
+	kind, _ := vmstate.ClassifyObstacle(c.details, c.own.Offer, c.Storage.For(c.id))
 	if d.waitsFor == opennebula.ForHost && kind != "" {
 		return kind
+	}
+	if c.restarts[c.id] >= maxRestarts {
+		return opennebula.ReasonRestartLimit
 	}
 	return opennebula.ReasonOperator
 }

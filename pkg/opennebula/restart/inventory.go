@@ -38,6 +38,9 @@ type inventory struct {
 	turned      time.Time // when the front-end's volume was last rolled back, restored or claimed; zero: never
 	unconfirmed opennebula.Unconfirmed
 	stopped     stoppedSet
+	crashes     crashSet
+	restarts    restartCounts
+	restarted   []int // VMs that run again since this pass
 	// order is the start order before this pass, and nextOrder after it. Both are nil if the level does not allow it.
 	order, nextOrder startOrder
 	canUnlock        bool
@@ -107,6 +110,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
 		missingLinks: protection.MissingLinksOf(state, r.Service),
 	}
+	s.restarts = r.countRestarts(state, s.at)
 	if turn := state.Services[r.Service].TurnedBack; turn.Cause != "" {
 		s.turned = s.wall(turn.At)
 	}

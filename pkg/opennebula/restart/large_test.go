@@ -64,3 +64,32 @@ func TestOnlyFinishedLossesOfRemovedHostsAreForgotten(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstStartWaitsForFewReports(t *testing.T) {
+	inWorld(t, func(w *world) {
+		for range 5 * reportedAhead {
+			w.addVM("RUNNING", n1)
+		}
+		urgent := w.vms[len(w.vms)-1]
+		urgent.Needs.Priority = 1
+		w.cutPower(n1)
+		r := w.idleRestarter()
+		if _, err := r.pass(w.t.Context()); err != nil {
+			w.t.Fatal(err)
+		}
+		reported := 0
+		for _, vm := range w.vms {
+			if vm.state() == "UNKNOWN" {
+				reported++
+			}
+		}
+		if reported != reportedAhead || urgent.state() != "UNKNOWN" {
+			w.t.Errorf("the first pass has reported %d VMs, and the urgent one is in %s", reported, urgent.state())
+		}
+		w.start()
+		w.pass(time.Minute)
+		for _, vm := range w.vms {
+			w.wantStarted(vm, true)
+		}
+	})
+}

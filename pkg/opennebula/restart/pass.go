@@ -56,16 +56,19 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 		losses, next = r.losses(&state, machines)
 	}
 	needsFence := r.anyNeedsStorageFence(&state, machines)
-	hasWork := len(losses) > 0 || needsFence || opennebula.StoppedOf(&state, r.Service).IsDue()
+	crashes := r.readCrashes(&state, machines)
+	hasWork := len(losses) > 0 || needsFence || crashes.hasWork() || opennebula.StoppedOf(&state, r.Service).IsDue()
 	if r.swept && !hasWork {
 		clear(r.vms)
 		r.selection = selection{}
 		return next, nil
 	}
+	r.selection.crashed = crashes.vms()
 	s, err := r.read(ctx, &state, machines, losses...)
 	if err != nil {
 		return paceWatch, err
 	}
+	s.crashes = crashes
 	for _, l := range losses {
 		l.host = s.hostOf(l.machine.Name)
 		if l.Down != 0 && l.Times.Answered == 0 {
@@ -98,10 +101,15 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	if err != nil {
 		return paceWatch, err
 	}
+	forCrashed, err := r.storeCrashed(ctx, &state, s, p)
+	if err != nil {
+		return paceWatch, err
+	}
 	err = r.carryOut(ctx, &state, s, losses, p)
+	r.storeRestarts(ctx, s)
 	r.forgetVMs(p)
 	r.busyRest = s.restAfter(p)
-	return r.planNextReading(s, p, max(next, forStopped)), err
+	return r.planNextReading(s, p, max(next, forStopped, forCrashed)), err
 }
 
 // restAfter returns the pause between this pass and the next one, if VMs are about to change.
@@ -124,9 +132,10 @@ func (r *Restarter) forgetVMs(p plan) {
 
 // decide returns the decisions about the VMs of all losses. It queries the hosts only if a decision depends on them.
 func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory, losses []*loss) (plan, error) {
+	crashed := s.crashes.vms()
 	isConcerned := func(vm oned.VM) bool {
 		isDue := s.stopped.Due != 0 && s.stopped.has(vm.ID)
-		return isDue || slices.ContainsFunc(losses, func(l *loss) bool { return l.concerns(vm) })
+		return isDue || slices.Contains(crashed, vm.ID) || slices.ContainsFunc(losses, func(l *loss) bool { return l.concerns(vm) })
 	}
 	if err := r.readDetails(ctx, s, isConcerned); err != nil {
 		return nil, err
@@ -206,10 +215,14 @@ func (r *Restarter) planFor(state *core.State, s *inventory, losses []*loss) pla
 		}
 	}
 	r.planStopped(s, p)
+	r.planCrashed(s, p)
 	if s.order != nil {
 		s.nextOrder = s.holdBack(p, r.vms)
 	}
 	s.place(p, r.vms, state.Spec.Service(r.Service).Guests.StartsPerHost)
+	if _, canSelect := r.Cloud.(DownReporter); canSelect {
+		s.deferReports(p)
+	}
 	return p
 }
 

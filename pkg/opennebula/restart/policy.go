@@ -45,6 +45,8 @@ type decision struct {
 	isWatched bool
 	// holdsTurn means that the VM starts in the next pass, and keeps its turn from VMs with a lower priority.
 	holdsTurn bool
+	// isDeferred means that OpenNebula is told later that the VM is down, because many VMs start before it.
+	isDeferred bool
 }
 
 func waitFor(what opennebula.WaitsFor, format string, args ...any) decision {
@@ -125,7 +127,7 @@ func (c vmCase) decide() decision {
 	case c.isLeftOff():
 		d = c.finishOperation()
 	default:
-		d = c.restart()
+		d = c.withinLimit(c.restart())
 	}
 	return c.withoutRefusedCommand(d)
 }
@@ -304,7 +306,7 @@ func (c vmCase) onDeadHost() decision {
 
 // canMove returns a decision with moves set, or the reason why the VM must not start on another host.
 func (c vmCase) canMove() decision {
-	if obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage); obstacle != "" {
+	if obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id)); obstacle != "" {
 		return waitFor(opennebula.ForHost, "%s", obstacle)
 	}
 	if d, waits := c.waitForOtherHosts(); waits {

@@ -28,6 +28,8 @@ type vmRecord struct {
 	attempts   attempts
 	cut        bool // the clients of its disks were cut off, or that has failed
 
+	put *filePut // the newest one
+
 	failedHosts    map[int]hostFailure
 	refusedHosts   map[int]refusal // migrations, by their target
 	refusedCommand refusal         // any other command in the present state

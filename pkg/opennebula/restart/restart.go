@@ -14,8 +14,10 @@
 //	order.go        makes VMs wait for those with a higher priority
 //	place.go        chooses the hosts; does no I/O
 //	update.go       enters the decisions into the row of a loss
+//	report.go       tells OpenNebula that VMs are down
 //	commands.go     sends the commands
 //	record.go       what is remembered about a VM between passes
+//	files.go        puts UEFI variables and kernels on the new host
 //	cutoff.go       cuts off the lost clients of Ceph
 //	logins.go       closes the connections of drivers to a dead host
 //	hosts.go        disables a lost host, and returns it to use
@@ -24,6 +26,9 @@
 //	storagefence.go has a host cut off from Ceph whose fence devices do not respond
 //	gain.go         predicts whether either would let more VMs run
 //	stopped.go      starts the VMs that keepone has shut down because of an outage
+//	crash_watch.go  polls the machines for VMs that have crashed
+//	crashed.go      restarts those VMs
+//	limit.go        limits the restarts of one VM
 //	forecast.go     the same decisions for `keepone what-if`
 //
 // A VM starts on another host only if no host reports it, and its own host is proven off as a whole, is cut off from all the
@@ -132,11 +137,14 @@ type Restarter struct {
 	StorageFencer StorageFencer
 	// Preparer may be nil.
 	Preparer *Preparer
+	// Files may be nil. A VM with files on its host then waits for that host.
+	Files FileCopies
 
 	grant core.Grant
 	// started is the wall-clock time at which this run was requested. It is computed once, because cluster time stands still
 	// without a leader, so a later result would be too late.
-	started time.Time
+	started    time.Time
+	crashWatch crashWatch
 	memory
 }
 
@@ -155,6 +163,7 @@ type memory struct {
 	running   context.Context // of Run, because queries and requests for a fence outlast their pass
 	failure   string          // of the last pass
 	selection selection
+	copies    knownCopies
 	view      core.View // of the leader, at the start of the pass
 	viewAt    core.Time
 	busyRest  time.Duration // the pause that the last pass needs if it has returned paceBusy
@@ -205,6 +214,9 @@ func (r *Restarter) Run(ctx context.Context) {
 	defer cancel()
 	r.running = ctx
 	defer r.powerReader().Start(ctx)()
+	watching, stopWatching := clock.WithCancel(ctx)
+	defer clock.Go(watching, r.watchCrashes)()
+	defer stopWatching()
 	var seen string
 	var news, next time.Time // of the last change; of the next pass, zero: none
 	for {
@@ -298,7 +310,7 @@ func (r *Restarter) localFacts(s *core.State) string {
 	fmt.Fprint(&text, s.Maintenance.On, s.Services[r.Service].TurnedBack, s.Document.Version)
 	key := string(r.Service)
 	fmt.Fprint(&text, " ", s.Rows(opennebula.UnconfirmedVMs.Name)[key].Version, s.Rows(opennebula.UnlockedVMs.Name)[key].Version)
-	fmt.Fprint(&text, " ", s.Rows(opennebula.StoppedVMs.Name)[key].Version)
+	fmt.Fprint(&text, " ", s.Rows(opennebula.StoppedVMs.Name)[key].Version, " ", r.crashWatch.version())
 	for _, name := range s.NodeNames() {
 		fmt.Fprint(&text, " ", s.Nodes[name].State, s.Nodes[name].Standby, s.Machines[name].LastDown())
 	}

@@ -132,7 +132,7 @@ func (c vmCase) mayLeaveLiveHost() bool {
 	}
 	switch c.state.Phase {
 	case vmstate.Booting, vmstate.Running, vmstate.Unknown, vmstate.PoweredOff:
-		return vmstate.Obstacle(c.details, c.own.Offer, c.Storage) == ""
+		return vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id)) == ""
 	}
 	return false
 }

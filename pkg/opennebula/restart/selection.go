@@ -38,6 +38,7 @@ type selection struct {
 	needsAll bool      // the next pass lists all VMs
 	since    time.Time // of the first pass after the last complete list; zero if there was none
 	waiting  map[int]waitingVM
+	crashed  []int // are listed in any case
 }
 
 // waitingVM is a VM that could have started, if it were not for starts_per_host.
@@ -51,7 +52,7 @@ type waitingVM struct {
 func (r *Restarter) listVMs(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
 	selector, canSelect := r.Cloud.(VMSelector)
 	if canSelect && r.maySelect(state, s, losses) {
-		vms, err := selector.VMSet(ctx, s.concernedVMs(losses))
+		vms, err := selector.VMSet(ctx, opennebula.SortedSet(slices.Concat(s.concernedVMs(losses), r.selection.crashed)))
 		if err == nil {
 			s.VMs = vms
 			s.isPartial = true
@@ -125,8 +126,8 @@ func (r *Restarter) rememberWaiting(s *inventory, p plan) {
 	waiting := map[int]waitingVM{}
 	for _, vm := range s.VMs {
 		decided := p[vm.ID]
-		waitsForTurn := decided.target != nil && decided.command == vmstate.None
-		if !waitsForTurn || vmstate.OfListed(vm).Phase != vmstate.Unknown {
+		waitsForTurn := decided.target != nil && decided.command == vmstate.None && vmstate.OfListed(vm).Phase == vmstate.Unknown
+		if !waitsForTurn && !decided.isDeferred {
 			continue
 		}
 		readAt := s.now
@@ -171,6 +172,7 @@ func (r *Restarter) readDetails(ctx context.Context, s *inventory, wanted func(o
 	if err != nil {
 		return err
 	}
+	r.readCopies(ctx, s)
 	s.rules, err = r.Cloud.GroupRules(ctx)
 	return err
 }

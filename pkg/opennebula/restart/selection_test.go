@@ -126,6 +126,7 @@ func TestNoReportAboutALiveHostFromAPartialList(t *testing.T) {
 		s.isPartial = true
 		s.Details[0] = w.vms[0].Details
 		p := plan{0: {command: vmstate.ReportLost}}
+		r.Cloud = struct{ Cloud }{w} // it can report only whole hosts
 		if err := r.reportLost(t.Context(), s, s.host(n2), p); err != nil {
 			t.Fatal(err)
 		}

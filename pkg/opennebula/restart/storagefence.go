@@ -240,7 +240,7 @@ func (s *inventory) fenceVM(vm int, h *host) storagefence.VM {
 	mayRun, ran := s.machinesOf(d)
 	return storagefence.VM{
 		ID: vm, Images: d.Needs.WritableImages(), MayRunOn: mayRun, RanOn: ran,
-		CanMove: vmstate.WritesOnlyToCeph(d, h.Offer) && vmstate.Obstacle(d, h.Offer, s.Storage) == "",
+		CanMove: vmstate.WritesOnlyToCeph(d, h.Offer) && vmstate.Obstacle(d, h.Offer, s.Storage.For(vm)) == "",
 		IsNew:   vmstate.Of(d).Phase == vmstate.Preparing && !vmstate.HasEverRun(d),
 	}
 }
@@ -366,7 +366,7 @@ func (c vmCase) host(id int) *host { return c.hostFor(c.id, id) }
 // waitForOwnHost returns the decision for a VM whose host is neither up, nor off for this VM.
 func (c vmCase) waitForOwnHost() decision {
 	machine := c.inventory.host(c.own.ID).machine
-	obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage)
+	obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id))
 	switch {
 	case machine.IsBeingReleased():
 		return waitFor(opennebula.ForHost, "%s is back, and is still cut off from Ceph", c.own.Name)

@@ -124,7 +124,9 @@ func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *inve
 }
 
 // isBusy reports whether a command or a driver is about to change the VM.
-func (d decision) isBusy() bool { return d.outcome == inProgress || d.command != vmstate.None }
+func (d decision) isBusy() bool {
+	return d.outcome == inProgress || d.command != vmstate.None || d.isDeferred
+}
 
 // sortOut moves the VMs that run again to Running, and those that stay off to Left. It returns the others, and whether
 // one of the VMs is about to change.
@@ -164,6 +166,7 @@ func (r *Restarter) sortOut(s *inventory, l *loss, p plan, vms []int) (down []in
 		isBusy = isBusy || decided.isBusy()
 	}
 	l.Running = running
+	s.restarted = append(s.restarted, restarted...)
 	for _, name := range s.namesOf(restarted) {
 		l.RunningNames = opennebula.AddName(l.RunningNames, name)
 	}

@@ -51,19 +51,22 @@ type world struct {
 
 type worldHost struct {
 	oned.Offer
-	drained     bool
-	live        core.Liveness
-	libvirtDown bool
-	libvirtLag  time.Duration
-	sshDown     bool
-	agentFails  bool
-	processes   int // of the front-end for this host
-	loginChecks int
-	heard       time.Time   // its last heartbeat; zero: a minute ago
-	power       string      // what its BMC reports while it is silent
-	guardBoot   core.BootID // empty unless it is a standalone host
-	queries     int         // of its hypervisor, by keeponed
-	logins      int         // the same, over SSH
+	drained      bool
+	live         core.Liveness
+	libvirtDown  bool
+	libvirtLag   time.Duration
+	sshDown      bool
+	agentFails   bool
+	processes    int // of the front-end for this host
+	loginChecks  int
+	heard        time.Time   // its last heartbeat; zero: a minute ago
+	power        string      // what its BMC reports while it is silent
+	guardBoot    core.BootID // empty unless it is a standalone host
+	queries      int         // of its hypervisor, by keeponed
+	logins       int         // the same, over SSH
+	crashes      []libvirt.Crash
+	crashPolls   int
+	refusesFiles bool
 }
 
 var errBroken = errors.New("broken")
@@ -77,6 +80,7 @@ type worldVM struct {
 	hasNoLock bool  // when the Preparer looks
 	unlisted  bool  // missing in its host's list, as in a damaged database
 	reads     int   // of its details
+	copied    vmstate.HostFiles
 }
 
 // inWorld runs a test in virtual time, an hour after the front-end's start.
@@ -119,7 +123,7 @@ func (w *world) start() {
 }
 
 func (w *world) restarter() *Restarter {
-	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, StorageFencer: w.fencer, Preparer: w.preparer, Log: slog.New(slog.DiscardHandler)}
+	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, StorageFencer: w.fencer, Preparer: w.preparer, Files: w, Log: slog.New(slog.DiscardHandler)}
 }
 
 // idleRestarter returns a Restarter that makes only the passes that the test calls. It reads no BMC.
@@ -363,7 +367,8 @@ func (w *world) OwnView(s core.State) core.View {
 	view.Hosts = map[core.NodeName]core.HostView{}
 	for _, h := range w.hosts {
 		if h.guardBoot != "" {
-			view.Hosts[core.NodeName(h.Name)] = core.HostView{Live: h.live, BootID: h.guardBoot, Silent: h.silent()}
+			hasCrash := slices.ContainsFunc(h.crashes, func(c libvirt.Crash) bool { return c.Since == libvirt.StillDown })
+			view.Hosts[core.NodeName(h.Name)] = core.HostView{Live: h.live, BootID: h.guardBoot, Silent: h.silent(), HasCrash: hasCrash}
 		}
 	}
 	return view
@@ -607,6 +612,16 @@ func (w *world) ReportLost(ctx context.Context, host int, others []int) error {
 	})
 }
 
+func (w *world) ReportDown(ctx context.Context, host int, vms map[int]string) error {
+	return w.send(ctx, nil, "lose "+w.hosts[host].Name, func() {
+		for id := range vms {
+			if vm := w.vms[id]; vm.Last().HostID == host && vm.state() == "RUNNING" {
+				vm.set("UNKNOWN")
+			}
+		}
+	})
+}
+
 func (w *world) ReportRunning(ctx context.Context, _, id int, _ string) error {
 	return w.send(ctx, nil, "revive "+w.vms[id].name, func() { w.vms[id].set("RUNNING") })
 }
@@ -623,6 +638,7 @@ func (w *world) deploy(vm *worldVM) {
 	}
 	vm.runsOn = append(vm.runsOn, vm.Last().HostID)
 	vm.set("RUNNING")
+	w.logSequel(vm, libvirt.Started)
 }
 
 func (w *world) Migrate(ctx context.Context, id, host int) error {

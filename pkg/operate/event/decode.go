@@ -175,6 +175,7 @@ var forms = map[core.EventKind][]form{
 	core.EventMonitored:    {anyText},
 	core.EventUnprotected:  {anyText},
 	core.EventProtected:    {anyText},
+	core.EventCrash:        {{VMsCrashed, "{text}"}},
 }
 
 // retiredForms lists the forms that only earlier versions wrote.

@@ -114,6 +114,7 @@ const (
 	RepairOrdered What = "repair-ordered" // see RanCommand
 	VMsStillDown  What = "vms-still-down" // Detail says why
 	VMsRunAgain   What = "vms-run-again"  // no VM of the lost host waits for a restart
+	VMsCrashed    What = "vms-crashed"    // Summary says what has become of them, and Detail where to find the cause
 	VMsUntouched  What = "vms-untouched"  // the host responds again, and its VMs were never stopped
 )
 

@@ -68,7 +68,7 @@ func (c *cloud) report(message string) error {
 		switch {
 		case states[g.ID] == "RUNNING" && g.State == statePoweroff:
 			c.setGuest(g, lcmRunning)
-		case states[g.ID] == "" && missing && g.LCM == lcmRunning:
+		case g.LCM == lcmRunning && (states[g.ID] == "FAILURE" || (states[g.ID] == "" && missing)):
 			g.Resched = false
 			c.setGuest(g, lcmUnknown)
 		}

@@ -28,13 +28,14 @@ type Daemon struct {
 	ListVMs func(context.Context) ([]libvirt.VM, error)
 	Guests
 
-	loginPacer loginPacer
+	logins loginBatcher
 }
 
 // Handle adds the queries of this node's hypervisor to the server of requests.
 func (d *Daemon) Handle() {
 	requests.HandleWork(d.Server, WorkListVMs, d.listVMsHere)
 	requests.HandleWork(d.Server, workDomains, d.domainsHere)
+	requests.HandleWork(d.Server, workCrashes, d.crashesHere)
 }
 
 // Locks reaches the pools of OpenNebula's datastores.
@@ -51,8 +52,10 @@ type FrontEnds struct {
 	Client func(core.ServiceSpec, core.ProbeSpec) (*oned.Client, error)
 	// Run runs a command in the container of a service.
 	Run func(ctx context.Context, service core.ServiceName, as oned.User, argv []string, in io.Reader) (code int, output string, err error)
-	// RunLowPriority is like Run for root, with a low CPU priority. If it is nil, Run is used.
+	// Deprecated: RunLowPriority is not called. Set StreamLowPriority.
 	RunLowPriority func(ctx context.Context, service core.ServiceName, argv []string) (code int, output string, err error)
+	// StreamLowPriority is like Run for root, with a low CPU priority. It writes the output as it arrives. It may be nil.
+	StreamLowPriority func(ctx context.Context, service core.ServiceName, argv []string, in io.Reader, out io.Writer) error
 	// Program returns the keepone-host of this node, which runs in the container.
 	Program func() ([]byte, error)
 }
@@ -62,6 +65,8 @@ type Guests struct {
 	Cloud       func(core.ServiceName) (restart.Cloud, error)
 	ListDomains func(context.Context) (libvirt.Domains, error) // of this node
 	Hypervisor  libvirt.Exec                                   // runs virsh on this node, for a shutdown of VMs
+	// ListCrashes returns the crashes of VMs on this node. Nil: there are none.
+	ListCrashes func(context.Context) ([]libvirt.Crash, error)
 	Locks       Locks
 	OwnView     func(core.State) core.View
 	// HostKey and HeartbeatPort are for the guards of hosts.

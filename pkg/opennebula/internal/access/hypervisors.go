@@ -17,21 +17,33 @@ func (d *Daemon) Domains(ctx context.Context, service core.ServiceName, node cor
 	if node != "" {
 		return requests.Ask[libvirt.Domains](ctx, d.Server, requests.Caller{Name: "keepone"}, node, workDomains, struct{}{}, func(string) {})
 	}
-	isOneOfMany, err := d.loginPacer.wait(ctx)
-	if err != nil {
-		return nil, err
-	}
-	login := d.Login
-	if isOneOfMany {
-		login = d.loginLowPriority
-	}
 	return libvirt.List(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
-		return login(ctx, service, host, script)
+		return d.loginAmongMany(ctx, service, host, script)
 	}))
 }
 
 func (d *Daemon) domainsHere(ctx context.Context, _ string, _ struct{}, _ func(string)) (libvirt.Domains, error) {
 	return d.ListDomains(ctx)
+}
+
+// workCrashes is the work of any node: it reports the VMs that have crashed there.
+const workCrashes = "list-crashes"
+
+// Crashes queries a machine for the VMs that have crashed there. If node is empty, the front-end logs in to the host.
+func (d *Daemon) Crashes(ctx context.Context, service core.ServiceName, node core.NodeName, host string) ([]libvirt.Crash, error) {
+	if node != "" {
+		return requests.Ask[[]libvirt.Crash](ctx, d.Server, requests.Caller{Name: "keepone"}, node, workCrashes, struct{}{}, func(string) {})
+	}
+	return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return d.Login(ctx, service, host, script)
+	})}.Crashes(ctx)
+}
+
+func (d *Daemon) crashesHere(ctx context.Context, _ string, _ struct{}, _ func(string)) ([]libvirt.Crash, error) {
+	if d.ListCrashes == nil {
+		return nil, nil
+	}
+	return d.ListCrashes(ctx)
 }
 
 // WorkListVMs is the work of any node: it reports which VMs of OpenNebula its hypervisor runs.

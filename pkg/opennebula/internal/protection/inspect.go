@@ -16,6 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 const (
@@ -112,7 +113,7 @@ func (i *Inspector) inspectHost(ctx context.Context, h Host, vms []VM, readsLink
 			due = append(due, vm)
 		}
 	}
-	found, err := inspectVMs(ctx, hypervisor, due)
+	found, err := inspectVMs(ctx, hypervisor, h.Offer, due)
 	for _, vm := range due {
 		one, runs := found[vm.ID]
 		switch {
@@ -142,7 +143,7 @@ func unvouched(parts []oned.Part, vm VM) []oned.Part {
 }
 
 // inspectVMs returns the result for each of the VMs that runs on a host.
-func inspectVMs(ctx context.Context, hypervisor Hypervisor, vms []VM) (map[int]Inspection, error) {
+func inspectVMs(ctx context.Context, hypervisor Hypervisor, host oned.Offer, vms []VM) (map[int]Inspection, error) {
 	var ids []int
 	for _, vm := range vms {
 		ids = append(ids, vm.ID)
@@ -159,6 +160,10 @@ func inspectVMs(ctx context.Context, hypervisor Hypervisor, vms []VM) (map[int]I
 		}
 		if domains[vm.ID], err = vm.Details.ReadDomain(vm.ID, dumps[vm.ID]); err != nil {
 			return nil, err
+		}
+		if domain := domains[vm.ID]; vmstate.NeedsCopy(*vm.Details, host) { // keepone puts that file on the new host
+			domain.Files = slices.DeleteFunc(domain.Files, func(file string) bool { return file == domain.Variables })
+			domains[vm.ID] = domain
 		}
 		files = append(files, domains[vm.ID].Files...)
 	}
@@ -186,8 +191,7 @@ func (i *Inspection) addFile(file string, mount libvirt.Mount) {
 	case slices.Contains(sharedFileSystems, mount.Type), isNFS && hasLocalLocks:
 	case mount.Type == "nfs": // version 3 has no lease
 		i.KeepsLocks = true
-	case isNFS:
-		i.Unknown = append(i.Unknown, oned.Part{Name: "nfs", Detail: "the VM starts only when the server has released the locks of the dead host"})
+	case isNFS: // the locks expire with the dead host's lease, and the restart keeps trying until then
 	default:
 		i.Unknown = append(i.Unknown, oned.Part{Name: "file", Detail: file + " on " + cmp.Or(mount.Type, "an unknown file system")})
 	}

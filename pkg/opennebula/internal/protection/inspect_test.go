@@ -69,7 +69,7 @@ func TestOnlyWhatIsUnderstoodIsProtected(t *testing.T) {
 		"share not mounted":   {fakeHypervisor{devices: file, mount: "ext4 rw"}, "", "unknown unknown-part"},
 		"NFS 3":               {fakeHypervisor{devices: file, mount: "nfs local_lock=none"}, "", "unprotected nfs-locks"},
 		"NFS 3, local locks":  {fakeHypervisor{devices: file, mount: "nfs rw,local_lock=all"}, "", "protected"},
-		"NFS 4":               {fakeHypervisor{devices: file, mount: "nfs4 local_lock=none"}, "", "unknown unknown-part"},
+		"NFS 4":               {fakeHypervisor{devices: file, mount: "nfs4 local_lock=none"}, "", "protected"},
 	} {
 		in := healthyInput()
 		in.Forecast.VMs[0].Details.Needs = oned.Needs{Portable: strings.Fields(c.portable), NICs: []oned.NIC{{Bridge: "br0"}}}

@@ -62,6 +62,8 @@ type Input struct {
 	Ceph      ceph.Survey
 	Forecast  Forecast
 	Inspected Inspected
+	// CopyFailures contains why the files of a VM were not copied from its host.
+	CopyFailures map[int]string
 }
 
 const (
@@ -146,7 +148,16 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 		doubts = append(doubts, in.doubtsAboutTargets(vm)...)
 	}
 	doubts = append(doubts, in.doubtsAboutFrontEnd()...)
-	always := slices.Concat(in.reasonsOf(vm.IfPoweredOff), obstacles, in.linksThatTargetsLack(vm), host.always)
+	ofOutcome := in.reasonsOf(vm.IfPoweredOff)
+	if failure := in.CopyFailures[vm.ID]; failure != "" {
+		uncopied := because(opennebula.ReasonNotCopied, "keepone can't copy its UEFI variables or its kernel: "+failure,
+			"repair the cause. keepone tries again every 10 seconds")
+		doubts = append(doubts, uncopied...) // an earlier copy may be outdated
+		if hasKind(ofOutcome, opennebula.ReasonUEFI, opennebula.ReasonLocalFiles) {
+			ofOutcome = uncopied
+		}
+	}
+	always := slices.Concat(ofOutcome, obstacles, in.linksThatTargetsLack(vm), host.always)
 	ifUnplugged := in.reasonsOf(unplugged)
 	if len(ifUnplugged) == 0 { // otherwise a repair of the host would not help
 		ifUnplugged = host.ifUnplugged
@@ -271,6 +282,8 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 		advice = "enable or add another host in its cluster"
 	case opennebula.ReasonUnmonitored:
 		advice = fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", in.Service)
+	case opennebula.ReasonRestartLimit:
+		advice = "find out why it keeps failing: `keepone history` lists its restarts"
 	case opennebula.ReasonOperator:
 		advice = fmt.Sprintf("if that lasts, run `keepone opennebula reconcile %s`", in.Service)
 	}
@@ -288,5 +301,5 @@ func hasKind(reasons []opennebula.Reason, kinds ...opennebula.ReasonKind) bool {
 // isTiedToHost reports whether the VM could not move in any cluster.
 func isTiedToHost(vm opennebula.VMProtection) bool {
 	return hasKind(vm.Reasons, opennebula.ReasonLocalDisks, opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM, opennebula.ReasonUEFI,
-		opennebula.ReasonLocalFiles, opennebula.ReasonNFSLocks)
+		opennebula.ReasonLocalFiles, opennebula.ReasonNotCopied, opennebula.ReasonNFSLocks)
 }

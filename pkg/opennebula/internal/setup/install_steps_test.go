@@ -121,6 +121,25 @@ func TestFailedChangeOfTheHookIsReported(t *testing.T) {
 	})
 }
 
+func TestNextSetupEnablesTheRestartOfCrashedVMs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemoryCloud(t)
+		for _, c := range []struct {
+			level     int
+			announces bool
+		}{{core.LevelPatience - 1, false}, {core.LevelPatience, true}, {core.LevelPatience, false}} {
+			m.cluster.Change(func(state *core.State) { state.Level = c.level })
+			done, err := m.setUp(t, opennebula.SetupRequest{})
+			state := m.cluster.State()
+			setup, _ := opennebula.Restarts(&state, "one")
+			isEnabled := !setup.CrashesSince.IsZero()
+			if err != nil || slices.Contains(done.Did, enabledCrashRestart) != c.announces || isEnabled != (c.level == core.LevelPatience) {
+				t.Errorf("at level %d it did %q, and stored %+v: %v", c.level, done.Did, setup, err)
+			}
+		}
+	})
+}
+
 // TestSetupEnablesRestarts: the operator reads that keepone restarts VMs only if that is true.
 func TestSetupEnablesRestarts(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -140,7 +159,7 @@ func TestSetupEnablesRestarts(t *testing.T) {
 			m.cluster.ChangeSpec(func(spec *core.ServiceSpec) { spec.Guests.ByHook = c.byHook })
 			accesstest.WatchSteps(m.Daemon, m.cloud).Fail(c.failing)
 			done, err := m.setUp(t, opennebula.SetupRequest{})
-			announced := slices.Contains(done.Did, "Enabled the restart of the VMs of lost hosts.")
+			announced := slices.Contains(done.Did, "Enabled the restart of the VMs of lost hosts.\n"+enabledCrashRestart)
 			if announced != c.announced || (err != nil) != (c.failing != "") {
 				t.Fatalf("did %q, %v", done.Did, err)
 			}

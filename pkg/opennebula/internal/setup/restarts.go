@@ -43,8 +43,13 @@ func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, er
 			setup.Since = s.Cluster.Now()
 		}
 		setup.StorageFence = state.Level >= core.LevelStorageFence
+		setup.CrashesSince = old.Value.CrashesSince
+		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience {
+			setup.CrashesSince = clock.Now(ctx).UTC()
+		}
 		did = describeSetup(old.Value, had, setup, state.Spec.Service(f.Service))
-		if did == "" && old.Value.StorageFence == setup.StorageFence {
+		enablesNothing := old.Value.StorageFence == setup.StorageFence && old.Value.CrashesSince.Equal(setup.CrashesSince)
+		if did == "" && enablesNothing {
 			return nil, nil
 		}
 		c, err := opennebula.Setups.Put(state, string(f.Service), setup)
@@ -60,6 +65,8 @@ func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, er
 const enabledStorageFence = "Enabled the storage fence: a host that fails together with its BMC is cut off from Ceph, and its VMs start elsewhere.\n" +
 	"To disable it, set storage_fence = false under [service.opennebula]."
 
+const enabledCrashRestart = "Enabled the restart of VMs that crash on a healthy host. To disable it, set restart_crashed = false under [service.opennebula]."
+
 // describeSetup returns what a setup changes for the operator, or "".
 func describeSetup(old opennebula.Setup, had bool, setup opennebula.Setup, service *core.ServiceSpec) string {
 	var did []string
@@ -74,6 +81,10 @@ func describeSetup(old opennebula.Setup, had bool, setup opennebula.Setup, servi
 	if isAllowed && usesFence(setup) && !usesFence(old) {
 		did = append(did, enabledStorageFence)
 	}
+	restartsCrashed := service != nil && !service.Guests.NoCrashRestart
+	if restartsCrashed && old.CrashesSince.IsZero() && !setup.CrashesSince.IsZero() {
+		did = append(did, enabledCrashRestart)
+	}
 	return strings.Join(did, "\n")
 }
 
@@ -86,6 +97,14 @@ func (s *Server) endRestarts(ctx context.Context, f *FrontEnd) (string, error) {
 	did := "Disabled the restart of the VMs of lost hosts."
 	if err := s.CommitChange(ctx, func(s *core.State) (core.Command, error) { return opennebula.Setups.Remove(s, string(f.Service)), nil }); err != nil {
 		return "", err
+	}
+	if _, has := opennebula.CrashedVMs.Get(&state, string(f.Service)); has { // a later setup must not start those VMs
+		forget := func(s *core.State) (core.Command, error) {
+			return opennebula.CrashedVMs.Remove(s, string(f.Service)), nil
+		}
+		if err := s.CommitChange(ctx, forget); err != nil {
+			return did, err
+		}
 	}
 	for _, m := range state.Spec.Machines() {
 		key := opennebula.LossKey(f.Service, m.Name)
@@ -135,6 +154,9 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after " + f.again()
 	default:
 		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", config.FormatDuration(guests.After))
+		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience && !guests.NoCrashRestart {
+			check.Text += ". It restarts VMs that crash after " + f.again()
+		}
 	}
 	done.Checks = append(done.Checks, check)
 	if !on {

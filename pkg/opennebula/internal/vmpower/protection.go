@@ -45,7 +45,7 @@ type protectionServer struct {
 
 // Register adds the restart of VMs, and the readings of their protection, to a daemon.
 func (s *Server) Register(d *feature.Daemon) {
-	d.WhenCurrent(s.KeepRestarting)
+	d.WhenCurrent(s.KeepRestarting, s.keepFilesCurrent)
 	p := s.newProtectionServer(d.Survey, s.IsPlanActive)
 	requests.Handle(s.Server, opennebula.MethodProtection, api.AccessRead, p.list)
 	d.Peers.Handle(peerProtection, p.servePeer)
@@ -184,6 +184,11 @@ func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (
 		return none, fmt.Errorf("read OpenNebula: %w", err)
 	}
 	if _, restarts := opennebula.Restarts(&in.Snapshot.State, service); restarts {
+		if p.trackFiles(ctx, &in) {
+			if in.Forecast, err = restarter.ForecastAll(ctx, &in.Snapshot.State, facts.View); err != nil {
+				return none, fmt.Errorf("read OpenNebula: %w", err)
+			}
+		}
 		if err := p.inspectHosts(ctx, restarter, &in); err != nil {
 			return none, err
 		}

@@ -131,6 +131,7 @@ func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, err
 	}
 	parts := restartParts{s, service}
 	r := &restart.Restarter{Node: s.Node, Service: service, Cluster: s.RestartCluster(), Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log}
+	r.Files = s.filesClient(service)
 	if s.Fences.Ceph != nil {
 		r.StorageFencer = storagefence.Fencer{Service: service, Cluster: s.RestartCluster(), Ceph: s.Fences.Ceph, Witness: s.Fencer.WitnessFor(service), Log: s.Log}
 	}
@@ -158,6 +159,10 @@ func (p restartParts) EndAndCountLogins(ctx context.Context, host string) (int, 
 
 func (p restartParts) Domains(ctx context.Context, node core.NodeName, host string) (libvirt.Domains, error) {
 	return p.server.Domains(ctx, p.service, node, host)
+}
+
+func (p restartParts) Crashes(ctx context.Context, node core.NodeName, host string) ([]libvirt.Crash, error) {
+	return p.server.Crashes(ctx, p.service, node, host)
 }
 
 func (p restartParts) PrepareFence(ctx context.Context, machine core.NodeName) {

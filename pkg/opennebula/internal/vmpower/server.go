@@ -16,6 +16,7 @@ type Server struct {
 	Fencer *hostfence.Server
 
 	stops stopMemories
+	files fileKeepers
 }
 
 // Handle adds the shutdown and the start of VMs, and the forecast of restarts, to the server of requests.

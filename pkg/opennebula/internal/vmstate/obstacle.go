@@ -13,6 +13,32 @@ type Storage struct {
 	Shared map[int]bool // the system datastores that every host can use
 	// BeforeVersion7 is set for OpenNebula 6, whose driver fs_lvm_ssh needs the old host to move a VM.
 	BeforeVersion7 bool
+	// Copied contains the files that keepone can put on another host, by VM. It counts only after For.
+	Copied map[int]HostFiles
+
+	copied HostFiles
+}
+
+// HostFiles lists kinds of files in a VM's directory that OpenNebula does not create again on another host.
+type HostFiles struct {
+	Variables bool // of UEFI
+	Kernel    bool // or an initrd, from the files datastore
+}
+
+// For returns the storage of one VM, whose files keepone puts on the new host before the start.
+func (s Storage) For(vm int) Storage {
+	s.copied = s.Copied[vm]
+	return s
+}
+
+// NeedsCopy reports whether the VM has files in its directory that only its host has, and could move with a copy of them.
+func NeedsCopy(d oned.Details, host oned.Offer) bool {
+	withCopy := Storage{Shared: map[int]bool{d.Last().Datastore: true}, copied: HostFiles{Variables: true, Kernel: true}}
+	return (hasLocalUEFIVariables(d, host) || hasLocalKernel(d)) && Obstacle(d, host, withCopy) == ""
+}
+
+func hasLocalKernel(d oned.Details) bool {
+	return d.Needs.BootFiles && !slices.Contains(sharedDirectoryDrivers, d.Last().Driver)
 }
 
 // SANDriver keeps disks in logical volumes on a SAN, and the VM's other files on the host.
@@ -50,9 +76,9 @@ func ClassifyObstacle(d oned.Details, host oned.Offer, storage Storage) (kind op
 		return opennebula.ReasonHostDevice, "a RAW section gives it a device of " + host.Name
 	case hasTPM(d, host):
 		return opennebula.ReasonTPM, "the state of its TPM is only on " + host.Name
-	case hasLocalUEFIVariables(d, host):
+	case d.RawOn(host).UEFI, hasLocalUEFIVariables(d, host) && !storage.copied.Variables:
 		return opennebula.ReasonUEFI, "its UEFI variables are only on " + host.Name
-	case d.Needs.BootFiles && !slices.Contains(sharedDirectoryDrivers, d.Last().Driver):
+	case hasLocalKernel(d) && !storage.copied.Kernel:
 		return opennebula.ReasonLocalFiles, "its kernel from the files datastore is only on " + host.Name
 	}
 	return "", ""

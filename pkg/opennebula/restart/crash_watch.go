@@ -1,0 +1,152 @@
+package restart
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// This file polls the machines for VMs that have crashed. A node is polled all the time, because that is one call of its
+// keeponed. A standalone host needs a login, and is polled only while its heartbeats or the stored crashes give a reason.
+
+// CrashReader is an optional part of Machines. Without it, a VM that crashes stays down.
+type CrashReader interface {
+	// Crashes returns what libvirt has logged on a machine. node is empty for a host that does not run keeponed.
+	Crashes(ctx context.Context, node core.NodeName, host string) ([]libvirt.Crash, error)
+}
+
+const (
+	crashPoll = 2 * time.Second
+	// crashesValid is the age up to which a start relies on a machine's list. It races a user who starts the VM, and a guest
+	// that then shuts down.
+	crashesValid = 3 * crashPoll
+)
+
+// crashReading is the last response of a machine.
+type crashReading struct {
+	askedAt time.Time
+	crashes []libvirt.Crash
+	failure string // of a later query
+}
+
+// of returns the newest crash of a VM, or the zero value.
+func (r crashReading) of(vm int) libvirt.Crash {
+	if at := slices.IndexFunc(r.crashes, func(c libvirt.Crash) bool { return c.VM == vm }); at >= 0 {
+		return r.crashes[at]
+	}
+	return libvirt.Crash{}
+}
+
+// crashWatch contains the readings. Its zero value is ready for use.
+type crashWatch struct {
+	mu       sync.Mutex
+	readings map[core.NodeName]crashReading
+	polling  map[core.NodeName]bool
+	changes  int
+}
+
+// watchCrashes polls the machines until ctx is canceled.
+func (r *Restarter) watchCrashes(ctx context.Context) {
+	reader, canRead := r.Machines.(CrashReader)
+	if !canRead {
+		return
+	}
+	var polls clock.Group
+	defer polls.Wait()
+	for {
+		state, _ := r.Cluster.Watch()
+		for _, machine := range r.machinesToPoll(&state) {
+			if !r.crashWatch.begin(machine.Name) {
+				continue
+			}
+			polls.Go(ctx, func(ctx context.Context) {
+				node := machine.Name
+				if state.Spec.Node(node) == nil {
+					node = ""
+				}
+				askedAt := clock.Now(ctx)
+				ctx, cancel := clock.WithTimeout(ctx, queryTimeout)
+				defer cancel()
+				crashes, err := reader.Crashes(ctx, node, cmp.Or(machine.HostName, string(machine.Name)))
+				r.crashWatch.end(machine.Name, askedAt, crashes, err)
+			})
+		}
+		if clock.Pause(ctx, crashPoll) != nil {
+			return
+		}
+	}
+}
+
+func (r *Restarter) machinesToPoll(state *core.State) []core.NodeSpec {
+	if setup, restarts := opennebula.Restarts(state, r.Service); !restarts || setup.CrashesSince.IsZero() {
+		return nil
+	}
+	down := opennebula.CrashedOf(state, r.Service).Down
+	var hosts map[core.NodeName]core.HostView
+	if len(state.Spec.Hosts) > 0 {
+		hosts = r.Cluster.OwnView(*state).Hosts
+	}
+	return slices.DeleteFunc(slices.Clone(state.Spec.Machines()), func(m core.NodeSpec) bool {
+		host, isStandalone := hosts[m.Name]
+		if !isStandalone {
+			return m.Witness || state.Nodes[m.Name].State != core.NodeOnline
+		}
+		hasCrashed := func(c libvirt.Crash) bool { return c.Since == libvirt.StillDown }
+		hadCrash := slices.ContainsFunc(r.crashWatch.reading(m.Name).crashes, hasCrashed)
+		isAwaited := slices.ContainsFunc(down, func(c opennebula.Crash) bool { return c.Machine == m.Name })
+		hasReason := host.HasCrash || hadCrash || isAwaited
+		return host.Live != core.LiveOnline || !hasReason
+	})
+}
+
+// begin reports whether a poll of the machine may start, because none is running.
+func (w *crashWatch) begin(machine core.NodeName) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.polling == nil {
+		w.polling = map[core.NodeName]bool{}
+		w.readings = map[core.NodeName]crashReading{}
+	}
+	isIdle := !w.polling[machine]
+	w.polling[machine] = true
+	return isIdle
+}
+
+// end stores the result of a poll.
+func (w *crashWatch) end(machine core.NodeName, askedAt time.Time, crashes []libvirt.Crash, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.polling, machine)
+	last := w.readings[machine]
+	if err != nil {
+		last.failure = core.Truncate(err.Error(), maxReason)
+		w.readings[machine] = last
+		return
+	}
+	isSame := func(a, b libvirt.Crash) bool { return a.VM == b.VM && a.At.Equal(b.At) && a.Since == b.Since }
+	wasOutdated := askedAt.Sub(last.askedAt) > crashesValid
+	if !slices.EqualFunc(crashes, last.crashes, isSame) || (wasOutdated && len(crashes) > 0) {
+		w.changes++
+	}
+	w.readings[machine] = crashReading{askedAt: askedAt, crashes: crashes}
+}
+
+func (w *crashWatch) reading(machine core.NodeName) crashReading {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.readings[machine]
+}
+
+// version returns a number that changes with the readings.
+func (w *crashWatch) version() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.changes
+}

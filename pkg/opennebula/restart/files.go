@@ -1,0 +1,102 @@
+package restart
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// This file moves the VMs that have UEFI variables or a kernel only on their host. The front-end has a copy of those files.
+
+// FileCopies reaches the copies.
+type FileCopies interface {
+	// Copied returns the files that have a copy, for each of the VMs.
+	Copied(ctx context.Context, vms []int) (map[int]vmstate.HostFiles, error)
+	// Put writes the files of a VM to a host.
+	Put(ctx context.Context, vm int, host string) error
+}
+
+const (
+	copiedTimeout = 5 * time.Second
+	// copiedValid is how long the list of copies is reused, because passes follow each other quickly.
+	copiedValid = 5 * time.Second
+	// putWait is how long a pass waits for the files of a VM. UEFI variables arrive within that time.
+	putWait = time.Second
+	// putValid is how long the files on a host count as current. The VM could have run and changed them since.
+	putValid = time.Minute
+)
+
+// knownCopies is the last list of copies.
+type knownCopies struct {
+	vms    []int
+	copied map[int]vmstate.HostFiles
+	at     time.Time
+}
+
+// filePut is the transfer of a VM's files to a host. Its result may be read once done is closed.
+type filePut struct {
+	host  int
+	done  chan struct{}
+	err   error
+	ended time.Time
+}
+
+// readCopies enters which VMs have a copy of their files. After a failure they wait for their hosts, until a later pass.
+func (r *Restarter) readCopies(ctx context.Context, s *inventory) {
+	var vms []int
+	for _, vm := range slices.Sorted(maps.Keys(s.Details)) {
+		if vmstate.NeedsCopy(s.Details[vm], s.host(s.Details[vm].Last().HostID).Offer) {
+			vms = append(vms, vm)
+		}
+	}
+	if r.Files == nil || len(vms) == 0 {
+		return
+	}
+	isNew := func(vm int) bool { _, isKnown := slices.BinarySearch(r.copies.vms, vm); return !isKnown }
+	isReusable := r.running != nil && s.now.Sub(r.copies.at) < copiedValid && !slices.ContainsFunc(vms, isNew)
+	if !isReusable {
+		ctx, cancel := clock.WithTimeout(ctx, copiedTimeout)
+		defer cancel()
+		copied, _ := r.Files.Copied(ctx, vms) // the protection of the VMs reports a failure that lasts
+		r.copies = knownCopies{vms: vms, copied: copied, at: clock.Now(ctx)}
+	}
+	s.Storage.Copied = r.copies.copied
+}
+
+// hasFilesOn reports whether the files of a VM are on its new host. Otherwise it starts their transfer, which continues
+// after the pass. A host on which that fails does not get the VM, because OpenNebula would boot it with empty variables.
+func (r *Restarter) hasFilesOn(ctx context.Context, s *inventory, vm int, record *vmRecord, target *host) bool {
+	d := s.Details[vm]
+	if !vmstate.NeedsCopy(d, s.host(d.Last().HostID).Offer) {
+		return true
+	}
+	put := record.put
+	isOutdated := put != nil && isClosed(put.done) && (put.host != target.ID || clock.Since(ctx, put.ended) > putValid)
+	if put == nil || isOutdated {
+		put = &filePut{host: target.ID, done: make(chan struct{})}
+		record.put = put
+		r.querying.Go(r.running, func(ctx context.Context) {
+			defer close(put.done)
+			ctx, cancel := clock.WithTimeout(ctx, passTimeout)
+			defer cancel()
+			put.err = r.Files.Put(ctx, vm, target.Name)
+			put.ended = clock.Now(ctx)
+		})
+		_, _ = clock.Wait(ctx, putWait, put.done)
+	}
+	if !isClosed(put.done) || put.host != target.ID {
+		return false
+	}
+	if put.err != nil {
+		r.Log.Warn("can't put the files of a VM on its new host", "service", string(r.Service), "vm", vm, "host", target.Name, "err", put.err)
+		cause := "keepone can't put its files on " + target.Name + ": " + core.Truncate(put.err.Error(), maxReason)
+		record.refusedHosts[target.ID] = refusal{at: clock.Now(ctx), text: cause}
+		record.put = nil
+	}
+	return put.err == nil
+}

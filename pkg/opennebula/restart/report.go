@@ -1,0 +1,75 @@
+package restart
+
+import (
+	"context"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// This file tells OpenNebula that VMs are down, which sets them to UNKNOWN.
+
+// DownReporter is an optional part of Cloud. Without it, all VMs of a host are reported at once.
+type DownReporter interface {
+	// ReportDown sets some VMs of a host to UNKNOWN. vms contains the name of each in libvirt.
+	ReportDown(ctx context.Context, host int, vms map[int]string) error
+}
+
+var _ DownReporter = (*oned.Client)(nil)
+
+// reportedAhead is how many VMs are made ready for their start. oned stores the new state of each reported VM before it handles
+// the next command, so a report of hundreds would delay the first start by seconds.
+const reportedAhead = 32
+
+// deferReports withdraws the reports of the VMs whose turn is far away.
+func (s *inventory) deferReports(p plan) {
+	room := reportedAhead
+	var withTarget, others []int
+	for _, vm := range s.inOrder(p) {
+		switch d := p[vm]; {
+		case d.command == vmstate.ReportLost && d.target != nil:
+			withTarget = append(withTarget, vm)
+		case d.command == vmstate.ReportLost:
+			others = append(others, vm)
+		case d.outcome == inProgress && d.target != nil && vmstate.Of(s.Details[vm]).Phase == vmstate.Unknown:
+			room--
+		}
+	}
+	due := slices.Concat(withTarget, others)
+	for _, vm := range due[min(max(room, 0), len(due)):] {
+		d := p[vm]
+		d.command = vmstate.None
+		d.isDeferred = true
+		p[vm] = d
+	}
+}
+
+// reportLost makes OpenNebula set the VMs of a host to UNKNOWN for which the plan has that command. On a host that is off, the
+// last report covers all VMs.
+func (r *Restarter) reportLost(ctx context.Context, s *inventory, h *host, p plan) error {
+	var others []int
+	due := map[int]string{}
+	hasDeferred := false
+	for _, vm := range s.VMs {
+		switch {
+		case vm.HostID != h.ID:
+		case p[vm.ID].command == vmstate.ReportLost:
+			due[vm.ID] = s.Details[vm.ID].DeployID
+		case p[vm.ID].isDeferred:
+			hasDeferred = true
+		case !s.hostFor(vm.ID, h.ID).isOff():
+			others = append(others, vm.ID)
+		}
+	}
+	reporter, canSelect := r.Cloud.(DownReporter)
+	switch {
+	case len(due) == 0:
+		return nil
+	case canSelect && (hasDeferred || !h.isOff()):
+		return reporter.ReportDown(ctx, h.ID, due)
+	case s.isPartial && !h.isOff(): // the report would set the VMs to UNKNOWN that a partial list omits. The next pass lists all
+		return nil
+	}
+	return r.Cloud.ReportLost(ctx, h.ID, others)
+}
