@@ -50,7 +50,7 @@ lab=(
 	libfaketime                                           # their slow motion
 )
 packaging=(debhelper lintian apt-utils gpg) # the package, its checks, and its repository
-guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra qemu-system-x86 qemu-utils)
+guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra qemu-system-x86 qemu-utils ovmf)
 [ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
 browser=(chromium curl ca-certificates) # curl downloads the accessibility check
 rest=(prometheus tgt)                   # promtool tests the alert rules, and tgt is an iSCSI target

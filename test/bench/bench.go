@@ -53,6 +53,7 @@ type view struct {
 	phase     string  // empty: the whole
 	stockOf   string  // compares with the baseline of this case, which is earlier in the file
 	ratioMark float64 // as in benchCase
+	mark      mark
 }
 
 // lines returns the case's own line and its views.

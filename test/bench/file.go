@@ -86,6 +86,7 @@ func (b benchCase) sum(line view, samples []harness.Sample) measured {
 	values := of(samples, line.phase)
 	m.Min, m.Median, m.Max = slices.Min(values), harness.Median(values), slices.Max(values)
 	if line.name != b.name {
+		m.Mark = line.mark
 		return m
 	}
 	m.Mark, m.Note = b.mark, b.note

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strconv"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/harness"
@@ -18,6 +20,7 @@ func init() {
 		{name: "guests", mark: mark{Median: 2.3, Max: 4.6}, run: guestLoss{bad: harness.PowerCut}.measure},
 		{name: "guests-leader", mark: mark{Median: 3.5, Max: 7}, run: guestLoss{bad: harness.PowerCut, ofLeader: true}.measure, note: "the lost host is also keepone's leader"},
 		{name: "guests-holder", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: harness.PowerCut, ofHolder: true}.measure, note: "from the first answer of the next front-end"},
+		{name: "guests-crash", mark: mark{Median: 10, Max: 10}, run: measureCrash, note: "its qemu is killed on a healthy host"},
 		{name: "guests-hang", mark: mark{Median: wait + 15, Max: wait + 25}, run: guestLoss{bad: harness.Hang}.measure},
 		{name: "guests-unplugged", mark: mark{Median: wait + 4, Max: wait + 4}, run: guestLoss{bad: harness.CutWithBMC}.measure, note: "host and BMC die together"},
 		{
@@ -64,9 +67,40 @@ func (l guestLoss) measure(ctx context.Context, c *harness.Cluster) (harness.Sam
 	if err != nil {
 		return harness.Sample{}, err
 	}
-	runs, written, err := s.TimeBoot(ctx, len(starts))
+	runs, written, err := s.TimeBoot(ctx, 0, len(starts))
 	phases := map[string]float64{"written": written.Sub(began).Seconds(), "first-boot": s.FirstBoot.Seconds()}
 	return harness.Sample{Value: runs.Sub(began).Seconds(), Phases: phases}, errors.Join(err, s.AwaitRestart(ctx, s.All, n))
+}
+
+// measureCrash returns the time until a killed VM has a process again. Each run has a new VM, because of the limit of restarts.
+func measureCrash(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+	s, err := harness.Once(c, func() (*cloud.Estate, error) { return cloud.AddEstate(ctx, c, true, "kvm") })
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	id, n := len(s.All), s.Node(1+len(s.All)%len(s.Nodes()))
+	if err := s.AddGuestDisk(ctx, id); err != nil {
+		return harness.Sample{}, err
+	}
+	if _, err := s.Deploy(ctx, strconv.Itoa(n.Index-1), ""); err != nil {
+		return harness.Sample{}, err
+	}
+	s.All = append(s.All, id)
+	created, wrote, err := s.TimeBoot(ctx, id, 0)
+	if err := errors.Join(err, s.AwaitGuests(ctx, []int{id}, nil), harness.Pass(ctx, rand.N(2*time.Second))); err != nil { // keepone polls every 2 s
+		return harness.Sample{}, err
+	}
+	began := time.Now()
+	if err := s.Crash(ctx, n, id); err != nil {
+		return harness.Sample{}, err
+	}
+	runs, written, err := s.TimeBoot(ctx, id, 1)
+	phases := map[string]float64{"written": written.Sub(began).Seconds(), "first-boot": wrote.Sub(created).Seconds()}
+	if err := errors.Join(err, s.AwaitRestart(ctx, []int{id}, nil)); err != nil {
+		return harness.Sample{}, err
+	}
+	_, err = s.Oned(ctx, "one.vm.action", "terminate-hard", id)
+	return harness.Sample{Value: runs.Sub(began).Seconds(), Phases: phases}, err
 }
 
 // realProlog gives the stand-in's prolog the processor time of OpenNebula's driver for Ceph after `keepone opennebula setup`.
@@ -93,7 +127,7 @@ func (l guestLoss) begin(ctx context.Context, c *harness.Cluster) (*cloud.Estate
 	if _, err := s.Deploy(ctx, "0", ""); err != nil {
 		return nil, err
 	}
-	runs, written, err := s.TimeBoot(ctx, 0)
+	runs, written, err := s.TimeBoot(ctx, 0, 0)
 	s.All, s.FirstBoot = []int{0}, written.Sub(runs)
 	return s, err
 }

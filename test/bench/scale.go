@@ -23,8 +23,14 @@ const (
 func init() {
 	const firstOrder = "the processor time of the holder's keeponed from a host's power cut to the first order, in a cloud of 5,000 VMs"
 	benches = append(benches,
-		benchCase{name: "scale-lost-50", unit: "s", nodes: 3, mark: mark{Median: 0.8, Max: 1.6}, edit: harness.ProbesByDefault, run: lostOfMany(50).measure, note: firstOrder},
-		benchCase{name: "scale-lost-500", unit: "s", nodes: 3, mark: mark{Median: 8, Max: 16}, edit: harness.ProbesByDefault, run: lostOfMany(500).measure, note: firstOrder},
+		benchCase{
+			name: "scale-lost-50", unit: "s", nodes: 3, mark: mark{Median: 0.8, Max: 1.6}, edit: harness.ProbesByDefault, run: lostOfMany(50).measure, note: firstOrder,
+			views: []view{{name: "scale-lost-50-elapsed", phase: "elapsed", mark: mark{Median: 4, Max: 8}}},
+		},
+		benchCase{
+			name: "scale-lost-500", unit: "s", nodes: 3, mark: mark{Median: 8, Max: 16}, edit: harness.ProbesByDefault, run: lostOfMany(500).measure, note: firstOrder,
+			views: []view{{name: "scale-lost-500-elapsed", phase: "elapsed", mark: mark{Median: 4, Max: 8}}},
+		},
 		benchCase{name: "scale-idle-hosts", unit: "% of a core", nodes: 3, mark: mark{Median: 2, Max: 4}, edit: withManyHosts, run: idleWithHosts, note: "keeponed at rest with 100 standalone hosts"},
 	)
 }

@@ -272,7 +272,7 @@ func tellGuests(ctx context.Context, t harness.Narrator, all troupe, r *demoResu
 	if err := harness.CutWithBMC(ctx, n); err != nil {
 		return err
 	}
-	runs, written, err := s.TimeBoot(ctx, 1)
+	runs, written, err := s.TimeBoot(ctx, 0, 1)
 	if err := errors.Join(err, s.AwaitRestart(ctx, ids, n)); err != nil {
 		return err
 	}

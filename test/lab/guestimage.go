@@ -5,12 +5,15 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // GuestPool has the disks of the front-end's virtual machines.
@@ -18,12 +21,16 @@ const GuestPool = "one"
 
 // guestInit is all that a real guest runs. It counts on from the number in the first sector of its disk. Each
 // line on its console begins with a line break, because a guest that loses its power leaves half of one. It does not
-// write while its second disk begins with "wait", and it repeats a write that has failed.
+// write while its second disk begins with "wait", and it repeats a write that has failed. It runs the scripts of GuestRun.
 const guestInit = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mount -t devtmpfs none /dev
-for module in $(cat /modules/order); do insmod /modules/$module; done
+for module in $(cat /modules/order); do insmod /modules/$module 2>/dev/null; done # efivarfs needs UEFI
 [ -b /dev/vda ] || exit
+ip address add $address/24 dev eth0
+ip link set eth0 up
+arping -q -U -c 1 -I eth0 $address &
+nc -ll -p 2637 -e /bin/sh &
 count=$(head -c 20 /dev/vda | tr -dc 0-9)
 count=${count:-0}
 printf '\nfound %s %s ;' $count $node
@@ -53,7 +60,7 @@ cp "$(command -v busybox)" root/bin/busybox
 printf %s "$1" >root/init
 chmod 755 root/init
 : >root/modules/order
-for name in virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk; do
+for name in virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk failover net_failover virtio_net efivarfs; do
 	file=$(find kernel -name "$name.ko*" | head -1)
 	case $file in
 	'') continue ;; # it is built in
@@ -113,6 +120,25 @@ func (l *Lab) UseRealGuests(ctx context.Context) error {
 func (l *Lab) AddGuestDisk(ctx context.Context, id int) error {
 	_, err := l.RBD(ctx, "create", fmt.Sprintf("%s/one-sys-%d-0", GuestPool, id), "--size", "4M")
 	return err
+}
+
+// GuestAddress returns the address of a real guest on link 0.
+func GuestAddress(id int) string { return fmt.Sprintf("10.77.0.%d", 150+id) }
+
+// GuestRun runs a shell script in a real guest, over its network. The variable node has the name of the guest's host.
+func GuestRun(ctx context.Context, id int, script string) (string, error) {
+	const timeout = 10 * time.Second
+	conn, err := (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, "tcp", net.JoinHostPort(GuestAddress(id), "2637"))
+	if err != nil {
+		return "", fmt.Errorf("reach guest %d: %w", id, err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(timeout)) // a TCP connection has one
+	if _, err := io.WriteString(conn, "exec 2>&1\n"+script+"\nexit\n"); err != nil {
+		return "", fmt.Errorf("send a script to guest %d: %w", id, err)
+	}
+	out, err := io.ReadAll(conn)
+	return strings.TrimSpace(string(out)), err
 }
 
 // GuestLife is one boot of a real guest.

@@ -301,6 +301,10 @@ func furnish(root, publicKey string) error {
 			return err
 		}
 	}
+	// With virsh, keepone would take each machine for a KVM host whose libvirt does not respond.
+	if err := os.Rename(filepath.Join(root, "usr/bin/virsh"), filepath.Join(root, "usr/bin/virsh.unused")); err != nil {
+		return err
+	}
 	units := filepath.Join(root, "etc/systemd/system")
 	for _, path := range []string{"etc/hosts", "etc/fstab", "etc/machine-id"} {
 		if err := os.Chmod(filepath.Join(root, path), 0o644); err != nil {

@@ -140,14 +140,14 @@ func (s *Estate) AwaitHosts(ctx context.Context) error {
 	})
 }
 
-// portableGuest vouches for the files and the network that the lab gives a real guest on every node.
-const portableGuest = "KEEPONE_PORTABLE = \"kernel, initrd, disk, interface, serial\"\n"
+// PortableGuest vouches for the files and the network that the lab gives a real guest on every node.
+const PortableGuest = "KEEPONE_PORTABLE = \"kernel, initrd, disk, interface, serial\"\n"
 
 // Create starts virtual machines on a node, one for each template, and returns their IDs.
 func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (ids []int, err error) {
 	for _, template := range templates {
 		if s.real && !strings.Contains(template, "KEEPONE_PORTABLE") {
-			template = portableGuest + template
+			template = PortableGuest + template
 		}
 		if s.real {
 			if err := s.AddGuestDisk(ctx, len(s.All)); err != nil {
@@ -163,7 +163,7 @@ func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (
 	return ids, errors.Join(s.AwaitGuests(ctx, ids, nil), s.AwaitWrites(ctx, ids))
 }
 
-// AwaitWrites waits until real guests have written to their disks since their last start.
+// AwaitWrites waits until real guests have written to their disks since their last start, and respond to a client.
 func (s *Estate) AwaitWrites(ctx context.Context, ids []int) error {
 	if !s.real {
 		return nil
@@ -174,6 +174,9 @@ func (s *Estate) AwaitWrites(ctx context.Context, ids []int) error {
 			lives := s.GuestLives(id)
 			if n := len(lives); err != nil || n == 0 || lives[n-1].Node != starts[len(starts)-1] || lives[n-1].Wrote == 0 || s.EndedLives[id] >= n {
 				return errors.Join(err, fmt.Errorf("%d was started on %v, and has booted as %+v", id, starts, lives))
+			}
+			if node, err := lab.GuestRun(ctx, id, "echo $node"); node != starts[len(starts)-1] {
+				return errors.Join(err, fmt.Errorf("%d was started on %v, and a client reaches it on %q", id, starts, node))
 			}
 		}
 		return nil

@@ -35,6 +35,13 @@ func (s *Estate) Victim(ctx context.Context, templates ...string) (*lab.Node, []
 	return nodes[0], ids, err
 }
 
+// Crash kills the qemu of a real guest, as the OOM killer does.
+func (s *Estate) Crash(ctx context.Context, n *lab.Node, id int) error {
+	s.ExpectLoss([]int{id})
+	_, err := harness.Sh(ctx, n, fmt.Sprintf("kill -KILL $(cat /run/libvirt/qemu/one-%d.pid)", id))
+	return err
+}
+
 func (s *Estate) ExpectStarts(id int, want ...string) error {
 	if starts, err := s.GuestStarts(id); err != nil || !slices.Equal(starts, want) {
 		return errors.Join(err, fmt.Errorf("virtual machine %d was started on %v, expected %v", id, starts, want))

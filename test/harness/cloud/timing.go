@@ -12,15 +12,15 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// TimeBoot returns when the first virtual machine had more starts than before, and when it had written after that.
-func (s *Estate) TimeBoot(ctx context.Context, before int) (runs, written time.Time, err error) {
+// TimeBoot returns when a virtual machine had more starts than before, and when it had written after that.
+func (s *Estate) TimeBoot(ctx context.Context, id, before int) (runs, written time.Time, err error) {
 	const often = 20 * time.Millisecond
 	for began := time.Now(); err == nil && written.IsZero(); err = harness.Pass(ctx, often) {
-		starts, _ := s.GuestStarts(0) // there is no file before its first start
-		switch lives := s.GuestLives(0); {
+		starts, _ := s.GuestStarts(id) // there is no file before its first start
+		switch lives := s.GuestLives(id); {
 		case runs.IsZero() && len(starts) > before:
 			runs = time.Now()
-		case !runs.IsZero() && len(lives) > s.EndedLives[0] && lives[len(lives)-1].Wrote > 0:
+		case !runs.IsZero() && len(lives) > s.EndedLives[id] && lives[len(lives)-1].Wrote > 0:
 			written = time.Now()
 		case time.Since(began) > DefaultGuestsAfter+BootLimit:
 			return runs, written, fmt.Errorf("the virtual machine was started on %v, and has booted as %+v", starts, lives)

@@ -14,6 +14,9 @@ import (
 //	APART = NAME  it is in the VM group NAME, whose VMs must not share a host
 //	LAB_DISKS = N it has that many disks on Ceph instead of one
 //	LAB_NFS = yes it also has a disk on a shared file system
+//	LAB_UEFI = yes    it has UEFI firmware
+//	LAB_KERNEL = yes  its kernel and initrd come from the files datastore
+//	LAB_BRIDGE = NAME it needs that bridge on its host, which its template does not show
 //
 // A host has LAB_MEMORY MiB, or 64 GiB, and 64 processors.
 
@@ -42,6 +45,7 @@ func (g *guest) templates() string {
 	if g.Template.get("LAB_NFS") != "" {
 		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>FILE</DISK_TYPE><TM_MAD>shared</TM_MAD><TYPE>FILE</TYPE></DISK>", g.disks())
 	}
+	devices += g.osXML()
 	if g.Template.get("PCI") != "" {
 		devices += "<PCI><DEVICE>0aa9</DEVICE></PCI>"
 	}

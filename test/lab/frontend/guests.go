@@ -77,9 +77,11 @@ type place struct {
 
 // What can end a record.
 const (
-	actionMigrate  = 1
-	actionRecreate = 14
-	actionMonitor  = 44 // the guest was not found on its host
+	actionMigrate      = 1
+	actionRecreate     = 14
+	actionPoweroff     = 19
+	actionPoweroffHard = 20
+	actionMonitor      = 44 // the guest was not found on its host
 )
 
 func (p place) xml(guest, number int) string {
@@ -183,6 +185,24 @@ func (c *cloud) guestInfo(call methodCall) (any, error) {
 		return nil, err
 	}
 	return c.crowd.sized(g.xml(0), crowdVMBytes), nil
+}
+
+// updateGuest changes the user template, as OneGate does for READY.
+func (c *cloud) updateGuest(call methodCall) (any, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g, err := c.guest(call, 1)
+	if err != nil {
+		return nil, err
+	}
+	if err := g.checkLock("update"); err != nil {
+		return nil, err
+	}
+	if g.Template, err = g.Template.updated(call); err != nil {
+		return nil, err
+	}
+	c.store("guest", g.ID, g)
+	return g.ID, nil
 }
 
 // allocateGuest creates a guest from a template with NAME, and COPY for the time that its disks take.

@@ -32,7 +32,7 @@ const (
 	setLock = 37
 )
 
-// Orders without an argument. The others are "start ID" and "stop ID".
+// Orders without an argument. The others are "prolog ID", "start ID OPTION…" and "stop ID".
 const (
 	orderList = "list"
 	// The monitoring agent of a host runs from orderStartAgent until orderStopAgent, or until the host stops.
@@ -118,8 +118,8 @@ func serveHost(ctx context.Context) error {
 
 // newHypervisor returns what starts a guest on this node: libvirt if the lab has a kernel for guests, and otherwise
 // a process that stands for one.
-func newHypervisor(ctx context.Context) (start func(id string) error, err error) {
-	if _, err := os.Stat(guestKernel); err == nil {
+func newHypervisor(ctx context.Context) (start func(id string, options []string) error, err error) {
+	if hasRealGuests() {
 		return startDomain, errors.Join(installDeployScript(), startLibvirt(ctx))
 	}
 	if err := installVirsh(); err != nil {
@@ -130,7 +130,7 @@ func newHypervisor(ctx context.Context) (start func(id string) error, err error)
 
 // kvmHost is the node on which this program takes orders.
 type kvmHost struct {
-	start     func(id string) error
+	start     func(id string, options []string) error
 	agentRuns atomic.Bool
 }
 
@@ -147,7 +147,7 @@ func (h *kvmHost) obey(words []string) string {
 		}
 	}
 	running := guestsHere()
-	if len(words) == 2 {
+	if len(words) >= 2 {
 		id, err := strconv.Atoi(words[1])
 		if err != nil {
 			return "error " + err.Error()
@@ -157,7 +157,11 @@ func (h *kvmHost) obey(words []string) string {
 		case words[0] == "start" && runs:
 			return "error the domain is active already"
 		case words[0] == "start":
-			err = h.start(words[1])
+			err = h.start(words[1], words[2:])
+		case words[0] == "prolog":
+			err = copyKernel(words[1])
+		case words[0] == "stop" && runs && hasRealGuests():
+			err = runVirsh("destroy", "one-"+words[1])
 		case words[0] == "stop" && runs:
 			err = stopGuest(words[1], pid)
 		}
@@ -198,7 +202,7 @@ func guestsHere() map[int]int {
 const statusFolder = "/run/libvirt/qemu"
 
 // startGuest starts the process of a guest, and returns when it has its file.
-func startGuest(id string) error {
+func startGuest(id string, _ []string) error {
 	cmd := exec.Command(os.Args[0], "guest", id)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	ready, err := cmd.StdoutPipe()

@@ -69,7 +69,7 @@ func runAs(ctx context.Context, name string, args []string) error {
 	case filepath.Base(name) == "virsh":
 		return virsh(strings.Join(args, " "), slices.Sorted(maps.Keys(guestsHere())), os.Stdout)
 	case len(args) >= 2 && isShellScript(args[len(args)-1]):
-		return runOnHost(ctx, args[len(args)-2], args[len(args)-1], os.Stdout)
+		return runOnHost(ctx, args[len(args)-2], args[len(args)-1], os.Stdin, os.Stdout)
 	case len(args) < 2 || !strings.Contains(args[len(args)-1], "virsh"):
 		return errors.New("only virsh can be run on a host")
 	}

@@ -177,6 +177,7 @@ func (o *oned) methods() map[string]func(methodCall) (any, error) {
 		"lab.crowd":               c.setCrowd,
 		"one.vm.info":             c.guestInfo,
 		"one.vm.allocate":         c.allocateGuest,
+		"one.vm.update":           c.updateGuest,
 		"one.vm.deploy":           c.deployGuest,
 		"one.vm.migrate":          c.migrateGuest,
 		"one.vm.lock":             c.lockGuest,

@@ -38,6 +38,11 @@ stdio_handler = "file"
 max_core = 0
 `
 
+func hasRealGuests() bool {
+	_, err := os.Stat(guestKernel)
+	return err == nil
+}
+
 func runVirsh(args ...string) error {
 	out, err := exec.Command("virsh", append([]string{"--connect", "qemu:///system"}, args...)...).CombinedOutput()
 	if err != nil {
@@ -70,12 +75,14 @@ func startLibvirt(ctx context.Context) error {
 	return err
 }
 
-// deployment takes the ID, the node's name and the guest's folder. qemu keeps a lock on the file of the second disk,
-// which stands for the context's CD. The frames of its network card go to the lab as datagrams. The guest has no driver for it.
-const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'>96</memory><on_reboot>destroy</on_reboot>
-<os><type arch='x86_64'>hvm</type><kernel>` + guestKernel + `</kernel><initrd>` + guestInitrd + `</initrd>
-<cmdline>console=ttyS0 quiet panic=1 mitigations=off cryptomgr.notests node=%[2]s</cmdline></os>
-<devices><controller type='usb' model='none'/><memballoon model='none'/>
+// deployment takes the ID, the node's name, the guest's folder, and the fields of a bootSetup. qemu keeps a lock on the file of
+// the second disk, which stands for the context's CD. The frames of the second network card go to the lab as datagrams, and
+// the guest does not use it.
+const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'>%[4]d</memory><on_reboot>destroy</on_reboot>%[5]s
+<os><type arch='x86_64'>hvm</type>%[6]s<kernel>%[7]s</kernel><initrd>%[8]s</initrd>
+<cmdline>console=ttyS0 quiet panic=1 mitigations=off cryptomgr.notests node=%[2]s address=10.77.0.%[9]d</cmdline></os>
+<devices><interface type='bridge'><source bridge='%[11]s'/><mac address='02:00:0a:4d:00:%02[9]x'/><model type='virtio'/><rom enabled='no'/></interface>
+%[10]s<controller type='usb' model='none'/><memballoon model='none'/>
 <disk type='network' device='disk'><driver name='qemu' type='raw' cache='none'/><target dev='vda' bus='virtio'/>
 <source protocol='rbd' name='` + guestPool + `/one-sys-%[1]s-0'><config file='/etc/ceph/ceph.conf'/></source>
 <auth username='libvirt'><secret type='ceph' uuid='` + secretUUID + `'/></auth></disk>
@@ -99,7 +106,7 @@ func installDeployScript() error {
 }
 
 // startDomain starts a guest with libvirt, and adds the node's name to the guest's file as runGuest does.
-func startDomain(id string) error {
+func startDomain(id string, options []string) error {
 	node, err := os.Hostname()
 	if err != nil {
 		return err
@@ -116,8 +123,13 @@ func startDomain(id string) error {
 	if lock.Type != syscall.F_UNLCK {
 		life += " twice"
 	}
+	b, err := prepareBoot(id, options)
+	if err != nil {
+		return err
+	}
 	file := filepath.Join("/run", "deployment."+id)
-	if err := os.WriteFile(file, fmt.Appendf(nil, deployment, id, node, guestFolder), 0o644); err != nil {
+	text := fmt.Appendf(nil, deployment, id, node, guestFolder, b.memory, b.features, b.firmware, b.kernel, b.initrd, b.address, b.devices, b.bridge)
+	if err := os.WriteFile(file, text, 0o644); err != nil {
 		return err
 	}
 	hold := filepath.Join(guestFolder, id+".hold-"+node)

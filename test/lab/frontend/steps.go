@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -15,7 +17,7 @@ type step struct {
 
 // steps has all states that pass. Only a running front-end leaves them.
 var steps = map[int]step{
-	lcmProlog:           {copyDisks, lcmBoot, lcmPrologFailure},
+	lcmProlog:           {prolog, lcmBoot, lcmPrologFailure},
 	lcmPrologPoweroff:   {moveDisks, lcmInit, lcmPrologPoweroffFailed},
 	lcmPrologMigrate:    {moveDisks, lcmBootMigrate, lcmPrologMigrateFailure},
 	lcmPrologUnknown:    {moveDisks, lcmBoot, lcmPrologUnknownFailure},
@@ -27,6 +29,16 @@ var steps = map[int]step{
 	lcmShutdown:         {shutDown, lcmEpilog, lcmRunning},
 	lcmEpilog:           {copyDisks, lcmDone, lcmEpilogFailure},
 	lcmSaveMigrate:      {save, lcmPrologMigrate, lcmRunning},
+}
+
+// prolog is the only step that copies a kernel from the files datastore.
+func prolog(c *cloud, g guest) error {
+	if g.Template.get("LAB_KERNEL") != "" {
+		if err := c.drive(g.here().Host, fmt.Sprintf("prolog %d", g.ID)); err != nil {
+			return err
+		}
+	}
+	return copyDisks(c, g)
 }
 
 func copyDisks(c *cloud, g guest) error { return c.sleep(g.Copy) }
@@ -55,7 +67,7 @@ func moveDisks(c *cloud, g guest) error {
 }
 
 func start(c *cloud, g guest) error {
-	err := c.drive(g.here().Host, fmt.Sprintf("start %d", g.ID))
+	err := c.drive(g.here().Host, strings.Join(append([]string{"start", strconv.Itoa(g.ID)}, g.bootOptions()...), " "))
 	// After the end of its ssh, OpenNebula's driver dies of a broken pipe in about half of all cases.
 	if errors.Is(err, errLoginEnded) && g.ID%2 == 0 {
 		return errNoResponse
@@ -204,6 +216,7 @@ func (c *cloud) actOnGuest(call methodCall) (any, error) {
 		if g.LCM != lcmRunning && g.LCM != lcmUnknown {
 			return nil, wrongState(action, g)
 		}
+		g.here().Action = map[string]int{"poweroff": actionPoweroff, "poweroff-hard": actionPoweroffHard}[action]
 		c.setGuest(g, lcmShutdownPoweroff)
 	case "terminate", "terminate-hard":
 		return g.ID, c.terminate(g, action)

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// This file gives a real guest the files that OpenNebula keeps in its directory on the host, also on a Ceph datastore.
+
+const (
+	ovmfCode      = "/usr/share/OVMF/OVMF_CODE_4M.fd"
+	ovmfVariables = "/usr/share/OVMF/OVMF_VARS_4M.fd"
+	// firstGuestAddress is the last byte of the address of guest 0.
+	firstGuestAddress = 150
+)
+
+func guestDirectory(id string) string {
+	return filepath.Join("/var/lib/one/datastores", strconv.Itoa(sharedDatastore), id)
+}
+
+// osXML returns the element OS of the guest's template.
+func (g *guest) osXML() string {
+	text := ""
+	if g.Template.get("LAB_UEFI") != "" {
+		text += "<FIRMWARE>" + ovmfCode + "</FIRMWARE>"
+	}
+	if g.Template.get("LAB_KERNEL") != "" {
+		text += "<KERNEL_DS>$FILE[IMAGE=vmlinuz]</KERNEL_DS><INITRD_DS>$FILE[IMAGE=initrd]</INITRD_DS>"
+	}
+	if text == "" {
+		return ""
+	}
+	return "<OS>" + text + "</OS>"
+}
+
+// bootOptions returns the options of the order that starts the guest.
+func (g *guest) bootOptions() []string {
+	var options []string
+	for _, name := range []string{"LAB_UEFI", "LAB_KERNEL", "LAB_BRIDGE", "LAB_NFS"} {
+		if value := g.Template.get(name); value != "" {
+			options = append(options, name+"="+value)
+		}
+	}
+	return options
+}
+
+// bootSetup contains the parts of a deployment that differ between guests.
+type bootSetup struct {
+	memory                      int
+	features, firmware, devices string
+	kernel, initrd, bridge      string
+	address                     int
+}
+
+// prepareBoot creates the UEFI variables unless they exist, as OpenNebula's script does.
+func prepareBoot(id string, options []string) (bootSetup, error) {
+	number, err := strconv.Atoi(id)
+	b := bootSetup{memory: 96, kernel: guestKernel, initrd: guestInitrd, address: firstGuestAddress + number}
+	b.bridge = "svc0"
+	if _, missing := net.InterfaceByName(b.bridge); missing != nil { // the node is a virtual machine
+		b.bridge = "br0"
+	}
+	dir := guestDirectory(id)
+	for _, option := range options {
+		switch name, value, _ := strings.Cut(option, "="); name {
+		case "LAB_UEFI":
+			variables := filepath.Join(dir, "guest_VARS.fd")
+			b.memory, b.features = 256, "<features><acpi/></features>"
+			b.firmware = fmt.Sprintf("<loader readonly='yes' type='pflash'>%s</loader><nvram>%s</nvram>", ovmfCode, variables)
+			if _, missing := os.Stat(variables); errors.Is(missing, fs.ErrNotExist) {
+				err = errors.Join(err, copyFile(ovmfVariables, variables))
+			}
+		case "LAB_KERNEL":
+			b.kernel, b.initrd = filepath.Join(dir, "kernel"), filepath.Join(dir, "initrd")
+		case "LAB_BRIDGE":
+			b.devices += fmt.Sprintf("<interface type='bridge'><source bridge='%s'/><model type='virtio'/><rom enabled='no'/></interface>", value)
+		case "LAB_NFS":
+			disk := filepath.Join(guestFolder, strconv.Itoa(sharedDatastore), id, "disk.1")
+			b.devices += fmt.Sprintf("<disk type='file' device='disk'><driver name='qemu' type='raw' cache='none'/><source file='%s'/>"+
+				"<target dev='vdc' bus='virtio'/></disk>", disk)
+			if _, missing := os.Stat(disk); errors.Is(missing, fs.ErrNotExist) {
+				err = errors.Join(err, os.MkdirAll(filepath.Dir(disk), 0o755), os.WriteFile(disk, make([]byte, 1<<20), 0o644))
+			}
+		}
+	}
+	return b, err
+}
+
+func copyKernel(id string) error {
+	dir := guestDirectory(id)
+	return errors.Join(copyFile(guestKernel, filepath.Join(dir, "kernel")), copyFile(guestInitrd, filepath.Join(dir, "initrd")))
+}
+
+func copyFile(from, to string) error {
+	content, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, content, 0o644))
+}
