@@ -34,6 +34,8 @@ var readOtherText = map[string]string{
 	"pkg/node/worker/cgroup.go":         "cgroup.events",
 	"pkg/opennebula/repairs.go":         "a command line",
 	"pkg/volume/helper/volume.go":       "the output of tar and cp",
+
+	"pkg/opennebula/internal/vmfiles/vmfiles.go": "the line protocol of keepone-host vm-files",
 }
 
 // words matches a part of a sentence: a word beside a space, or the end of a sentence.

@@ -29,9 +29,11 @@ const (
 type decision struct {
 	outcome outcome
 	command vmstate.Command // to send in this pass
-	// waitsFor and reason are set with the outcome waiting.
+	// waitsFor and reason are set with the outcome waiting, and with keepsFailing.
 	waitsFor opennebula.WaitsFor
 	reason   string
+	// keepsFailing means that the VM's starts have failed so often that the status names it, also during an attempt.
+	keepsFailing bool
 
 	moves  bool  // it needs another host, now or after its command
 	target *host // chosen by place

@@ -26,7 +26,9 @@ type vmRecord struct {
 	// unanswered means that OpenNebula has not responded to the last command, and the VM's state has not changed since.
 	unanswered bool
 	attempts   attempts
-	cut        bool // the clients of its disks were cut off, or that has failed
+	// startFailure is the reason that the status gives for its failed starts. It may be empty.
+	startFailure string
+	cut          bool // the clients of its disks were cut off, or that has failed
 
 	put *filePut // the newest one
 

@@ -88,11 +88,30 @@ func (c vmCase) startHere(command vmstate.Command) decision {
 		cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula gives no reason")
 		d = waitFor(opennebula.ForOperator, "it does not start on %s: %s. keepone keeps trying%s",
 			c.own.Name, core.Truncate(cause, maxReason), adviceToTryNow(command))
+		d.keepsFailing = true
 	}
 	if !isRetry(command) || c.record.attempts.isDue(c.now) {
 		d.command = command
 	}
 	return d
+}
+
+// keepStartFailures gives a VM that is being tried again the reason of its last failure. Otherwise the status would alternate
+// between asking for an operator and telling them to wait.
+func keepStartFailures(p plan, records map[int]*vmRecord) {
+	for vm, d := range p {
+		record := records[vm]
+		switch {
+		case record == nil:
+		case d.keepsFailing:
+			record.startFailure = d.reason
+		case d.outcome == inProgress && record.startFailure != "":
+			d.keepsFailing = true
+			d.waitsFor = opennebula.ForOperator
+			d.reason = record.startFailure
+			p[vm] = d
+		}
+	}
 }
 
 func adviceToTryNow(command vmstate.Command) string {

@@ -179,7 +179,8 @@ func (s *inventory) waitsOf(p plan, vms []int) []opennebula.Wait {
 	var groups []opennebula.Wait
 	for _, vm := range s.VMs {
 		decided := p[vm.ID]
-		if decided.outcome == waiting && slices.Contains(vms, vm.ID) {
+		isNamed := decided.outcome == waiting || decided.keepsFailing
+		if isNamed && slices.Contains(vms, vm.ID) {
 			groups = opennebula.AddWait(groups, decided.waitsFor, decided.reason, vm.ID, vm.Name)
 		}
 	}

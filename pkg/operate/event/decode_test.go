@@ -112,7 +112,10 @@ var examples = map[core.EventKind]map[string]Record{
 		"no VM of n1 waits for a restart any more":                                      {What: VMsRunAgain},
 		"n1 is heard again without a reboot, and its VMs were not touched":              {What: VMsUntouched},
 	},
+	core.EventCrash: {"VM db crashed on n2, and keepone has restarted it": {What: VMsCrashed}},
 	core.EventRoll: {
+		"the roll has moved the front-end off n1 while it was busy: VM db was in PROLOG": {What: RollInterrupts, Detail: "VM db was in PROLOG"},
+
 		"a roll begins: reboot on 3 nodes, by root":              {What: RollBegun, Detail: "reboot on 3 nodes, by root"},
 		"n1 is rolled: 1 of 3":                                   {What: RollNodeDone, Detail: "1 of 3"},
 		"n1 has VMs that can't migrate: the roll shuts down db":  {What: RollStopsVMs, Detail: "the roll shuts down db"},

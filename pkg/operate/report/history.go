@@ -28,8 +28,9 @@ type Event struct {
 	// "blocked", "problem" (of a BMC, or of a running service's storage or network, for more than 5 s),
 	// "mended" (the problem is resolved), "volume", "upgrade" (it was finalized), "backup" (a scheduled backup
 	// failed, or backups work again), "repair" (keepone ran an OpenNebula command after a failure),
-	// "guests" (what happened to the virtual machines of a lost host), "storage-fence" (a host was cut off from
-	// Ceph, or may use it again), "outage" (a service was stopped because no leader renewed its lease),
+	// "guests" (what happened to the virtual machines of a lost host), "crash" (a VM has crashed on a healthy host),
+	// "storage-fence" (a host was cut off from Ceph, or may use it again),
+	// "outage" (a service was stopped because no leader renewed its lease),
 	// "blackout" (most nodes were off at the same time, for up to "phases.total"), "roll", "power" (a UPS, a node
 	// that is powered off to save the battery, or a cluster shutdown), "driver-failed" (an OpenNebula driver
 	// can't start), "driver-works" (it works again), "unmonitored" (OpenNebula does not monitor an enabled host),

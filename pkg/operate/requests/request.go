@@ -80,7 +80,10 @@ func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within 
 	}
 	if text := r.quiescing.text(); text != "" && err == nil && answer.State != core.RequestRefused {
 		answer.Interrupted = text
-		answer.Text = strings.TrimPrefix(answer.Text+". "+text, ". ")
+		if answer.Text != "" {
+			answer.Text += ". "
+		}
+		answer.Text += text
 	}
 	return answer, err
 }
