@@ -164,9 +164,9 @@ func endsInDigit(word string) bool { return word[len(word)-1] >= '0' && word[len
 // WithFullStop returns the text with one full stop at its end.
 func WithFullStop(text string) string { return strings.TrimSuffix(text, ".") + "." }
 
-// Capitalize returns the text with a capital first letter.
+// Capitalize returns the text with a capital first letter, unless it begins with the name of one of keepone's programs.
 func Capitalize(text string) string {
-	if text == "" {
+	if text == "" || strings.HasPrefix(text, "keepone") {
 		return text
 	}
 	return strings.ToUpper(text[:1]) + text[1:]

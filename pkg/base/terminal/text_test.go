@@ -45,3 +45,11 @@ func TestLimitOfLines(t *testing.T) {
 		}
 	}
 }
+
+func TestSentenceKeepsTheNameOfTheProduct(t *testing.T) {
+	for text, want := range map[string]string{"check it": "Check it.", "keepone waits": "keepone waits."} {
+		if got := Sentence(text); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -96,7 +96,7 @@ func (b builder) sentence(text string) string {
 	}
 	first := text[:max(0, strings.IndexAny(text+" ", " :,'"))]
 	isName := b.state.Spec.Machine(core.NodeName(first)) != nil || b.state.Spec.Service(core.ServiceName(first)) != nil
-	isProgram := strings.HasPrefix(first, "keepone") || first == "corosync"
+	isProgram := first == "corosync"
 	isIdentifier := strings.ContainsAny(first, "-/.@0123456789")
 	if isName || isProgram || isIdentifier {
 		return terminal.WithFullStop(text)

@@ -16,6 +16,9 @@ func (f Facts) LeaveToRestart(service core.ServiceName, found []Finding) []Findi
 	if _, on := opennebula.Restarts(&f.State, service); !on {
 		return found
 	}
+	if !f.State.Maintenance.On {
+		found = leaveCrashed(opennebula.CrashedOf(&f.State, service), found)
+	}
 	for _, m := range f.State.Spec.Machines() {
 		row, _ := opennebula.Losses.Get(&f.State, opennebula.LossKey(service, m.Name))
 		found = f.withoutStartsOfLeft(m.Name, row.Value, found)
@@ -35,6 +38,24 @@ func leaveStopped(stopped opennebula.Stopped, found []Finding) []Finding {
 		})
 		return slices.Contains(vms, one.VM) && !needsOperator
 	})
+}
+
+// leaveCrashed removes the orders for VMs that are down after a crash, so that no repair starts one beyond its limit of restarts.
+func leaveCrashed(crashed opennebula.Crashed, found []Finding) []Finding {
+	down := crashed.DownVMs()
+	for i, one := range found {
+		if !slices.Contains(down, one.VM) {
+			continue
+		}
+		found[i] = one.blocked(opennebula.NeedsWait, "it has crashed, and keepone starts it again", "")
+		for _, wait := range crashed.Waits {
+			if wait.For == opennebula.ForOperator && slices.Contains(wait.VMs, one.VM) {
+				found[i] = one.blocked(opennebula.NeedsOperator, "it has crashed, and "+wait.Reason, one.Command)
+			}
+		}
+		found[i].InStatus = true
+	}
+	return found
 }
 
 // withoutStartsOfLeft drops the findings that would start a VM which was being shut down when its host was lost.

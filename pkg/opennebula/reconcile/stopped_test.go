@@ -27,3 +27,22 @@ func TestRepairLeavesStoppedVMs(t *testing.T) {
 		t.Errorf("findings are left for the VMs %v", left)
 	}
 }
+
+// A repair must not start a VM that has reached its limit of restarts, and the status names that VM only once.
+func TestRepairLeavesCrashedVMs(t *testing.T) {
+	crashed := opennebula.Crashed{
+		Down:  []opennebula.Crash{{VM: 1}, {VM: 2}},
+		Waits: []opennebula.Wait{{For: opennebula.ForOperator, VMs: []int{2}, Reason: "it has reached the limit"}},
+	}
+	var found []Finding
+	for vm := range 3 {
+		found = append(found, Finding{Finding: opennebula.Finding{VM: vm, Reason: "it is down"}, Order: OrderRetry})
+	}
+	want := []string{"it is down", "it has crashed, and keepone starts it again", "it has crashed, and it has reached the limit"}
+	for vm, one := range leaveCrashed(crashed, found) {
+		hasCrashed := vm > 0
+		if one.Reason != want[vm] || (one.Order == "") != hasCrashed || one.InStatus != hasCrashed {
+			t.Errorf("the finding of VM %d is %+v", vm, one)
+		}
+	}
+}

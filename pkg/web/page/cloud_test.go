@@ -138,6 +138,20 @@ func TestOldReadingIsMarkedAndPredictsNothing(t *testing.T) {
 	}
 }
 
+// OpenNebula lists such a VM as running until its host reports the crash.
+func TestCrashedVMIsShownAsDown(t *testing.T) {
+	c := cloud(t)
+	db1 := c.report.VMs[1].ID
+	put(t, &c.Snapshot, opennebula.CrashedVMs, "one", opennebula.Crashed{
+		Down:  []opennebula.Crash{{VM: db1, Machine: "n2", Name: "db1"}},
+		Waits: opennebula.AddWait(nil, opennebula.ForOperator, "it has reached the limit", db1, "db1"),
+	})
+	first := c.view(t, Query{}).index().all[0]
+	if first.ID != db1 || first.condition != down || first.waitsFor != "it has reached the limit" {
+		t.Errorf("the first VM is %+v", first)
+	}
+}
+
 // OpenNebula lists such a VM as running until it notices the loss.
 func TestExcludedVMIsOffWithItsHost(t *testing.T) {
 	for name, c := range map[string]scene{"n2 is up": unprotected(t), "n2 is off": lostHost(t)} {

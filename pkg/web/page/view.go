@@ -54,6 +54,8 @@ type Cloud struct {
 	IsExpected bool
 	// ShutDown contains the IDs of the VMs that keepone has shut down because of an outage, by service.
 	ShutDown map[string][]int
+	// Crashed contains the VMs that are down after a crash, by service.
+	Crashed map[string]opennebula.Crashed
 }
 
 // Reading is the newest successful reading of one front-end.
@@ -142,11 +144,12 @@ const maxReadingAge = opennebula.ProtectionInterval + opennebula.ProtectionTimeo
 // SetCloud records the readings of the front-ends, and marks those that the snapshot has made obsolete.
 func (v *View) SetCloud(cloud Cloud, snapshot op.Snapshot) {
 	state := &snapshot.State
-	v.Cloud = Cloud{Problem: cloud.Problem, ShutDown: map[string][]int{}}
+	v.Cloud = Cloud{Problem: cloud.Problem, ShutDown: map[string][]int{}, Crashed: map[string]opennebula.Crashed{}}
 	for _, name := range state.ServiceNames() {
 		_, isSetUp := opennebula.Setups.Get(state, string(name))
 		v.Cloud.IsExpected = v.Cloud.IsExpected || isSetUp
 		v.Cloud.ShutDown[string(name)] = opennebula.StoppedOf(state, name).All()
+		v.Cloud.Crashed[string(name)] = opennebula.CrashedOf(state, name)
 	}
 	for _, reading := range cloud.Readings {
 		name := core.ServiceName(reading.Service)

@@ -116,6 +116,11 @@ func (index *vmIndex) add(reading Reading, v View) {
 		}
 	}
 	each(v.Cloud.ShutDown[reading.Service], func(m *vm) { m.condition = shutDown })
+	crashed := v.Cloud.Crashed[reading.Service]
+	each(crashed.DownVMs(), func(m *vm) { m.condition = restarting })
+	for _, wait := range crashed.Waits {
+		each(wait.VMs, func(m *vm) { m.condition, m.waitsFor = conditionOfWait(wait), wait.Reason })
+	}
 	for _, lost := range opennebula.LostHosts.Of(v.Status.Extra) {
 		if lost.Service != reading.Service || !lost.IsUnfinished() {
 			continue

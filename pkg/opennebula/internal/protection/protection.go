@@ -64,6 +64,8 @@ type Input struct {
 	Inspected Inspected
 	// CopyFailures contains why the files of a VM were not copied from its host.
 	CopyFailures map[int]string
+
+	crashed []int // the VMs that can't start after a crash. Assess sets it
 }
 
 const (
@@ -76,6 +78,9 @@ const (
 func Assess(in Input) (opennebula.ProtectionReport, error) {
 	out := opennebula.ProtectionReport{Summary: opennebula.ProtectionSummary{Service: string(in.Service), CriticalNames: []string{}}}
 	obstacles := opennebula.FenceObstacles(&in.Snapshot.State, in.Service)
+	for _, wait := range opennebula.CrashedOf(&in.Snapshot.State, in.Service).Waits {
+		in.crashed = append(in.crashed, wait.VMs...)
+	}
 	hosts := map[int]*hostLoss{}
 	for _, h := range in.Forecast.Hosts {
 		loss, err := in.assessHost(h, obstacles[h.Machine.Name])
@@ -133,6 +138,10 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	case state.Failed:
 		out.Protection = opennebula.ProtectionNone
 		out.Reasons = because(opennebula.ReasonDown, "it is down, in the state "+state.Name, "`onevm show` names the cause. After the repair: `onevm recover --retry`")
+		return out
+	case slices.Contains(in.crashed, vm.ID):
+		out.Protection = opennebula.ProtectionNone
+		out.Reasons = because(opennebula.ReasonDown, "it is down after a crash", "`keepone status` shows what it waits for")
 		return out
 	case host == nil || vm.IfPoweredOff == Outcome{}:
 		out.Protection = opennebula.ProtectionUnknown

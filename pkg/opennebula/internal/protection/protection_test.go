@@ -144,6 +144,11 @@ func assess(t *testing.T, in *Input) opennebula.ProtectionReport {
 	return found
 }
 
+func downAfterCrash(in *Input) {
+	wait := opennebula.Wait{For: opennebula.ForOperator, VMs: []int{in.Forecast.VMs[0].ID}}
+	in.setRow(opennebula.CrashedVMs.Name, "front", opennebula.Crashed{Waits: []opennebula.Wait{wait}})
+}
+
 func TestProtectionOfAVM(t *testing.T) {
 	const bootFailure = 36
 	for name, c := range map[string]struct {
@@ -186,6 +191,8 @@ func TestProtectionOfAVM(t *testing.T) {
 		"two reasons":                  {both(waitsFor(opennebula.ReasonTPM), standalone), "unprotected / tpm no-guard"},
 		"excluded":                     {func(in *Input) { in.Forecast.VMs[0].NoRestart = true }, "excluded /"},
 		"failed to boot":               {func(in *Input) { in.Forecast.VMs[0].LCM = bootFailure }, "unprotected / down"},
+		"down after a crash":           {downAfterCrash, "unprotected / down"},
+		"files are not copied":         {func(in *Input) { in.CopyFailures = map[int]string{in.Forecast.VMs[0].ID: "no space"} }, "unknown / not-copied"},
 		"powered off":                  {func(in *Input) { in.Forecast.VMs[0].State = oned.StatePoweroff }, "not-running /"},
 	} {
 		in := healthyInput()
