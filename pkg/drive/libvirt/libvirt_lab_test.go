@@ -111,6 +111,11 @@ func TestRealShutdown(t *testing.T) {
 	if out, err := exec.Command("virsh", "--connect", "qemu:///system", "resume", "one-1").CombinedOutput(); err != nil {
 		t.Fatalf("resume: %s", out)
 	}
+	for vm := range 3 { // none is the target of a migration, and one does not exist
+		if err := (Host{Run: Here}).StopIncoming(t.Context(), vm); err != nil {
+			t.Error(err)
+		}
+	}
 	asked, err := ShutDown(t.Context(), Here, []int{1, 3})
 	if err != nil || asked[1].Outcome != Accepted || asked[3].Outcome != Failed || !strings.Contains(asked[3].Cause, "one-3") {
 		t.Errorf("ShutDown = %+v, %v", asked, err)

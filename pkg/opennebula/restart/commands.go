@@ -43,6 +43,7 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventor
 	r.verifyStorageFences(ctx, s, p)
 	r.cutOff(ctx, state, s, losses, p)
 	r.cutOffCrashed(ctx, state, s, p)
+	r.stopIncoming(s, p)
 	for _, batch := range s.batches(p) {
 		results := make([]error, len(batch))
 		var sending clock.Group

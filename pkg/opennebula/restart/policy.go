@@ -41,6 +41,8 @@ type decision struct {
 	otherwise *decision
 	// hangs means that a driver may be waiting for a host that is off.
 	hangs bool
+	// isHalfArrived means that its host has a paused copy from a live migration whose source is off.
+	isHalfArrived bool
 	// needsHosts means that the decision depends on what the hosts run, and they have not been queried in this pass.
 	needsHosts bool
 	// isWatched means that a stopped VM may still be shutting down, so nothing can be done about it yet.
@@ -423,8 +425,8 @@ func (c vmCase) finishMigration() decision {
 	switch {
 	case runsHere && hasLeftSource && c.state.Name == "MIGRATE":
 		return decision{command: vmstate.Succeed}
-	case hasArrived: // libvirt stops a copy whose source is lost
-		return decision{}
+	case hasArrived:
+		return decision{isHalfArrived: isPaused && source.isOff() && c.state.Name == "MIGRATE"}
 	case hasLeftSource || targetHasRebooted:
 		return decision{command: c.state.HostUp, hangs: source.isOff()}
 	}

@@ -30,6 +30,8 @@ type vmRecord struct {
 	startFailure string
 	cut          bool // the clients of its disks were cut off, or that has failed
 
+	stoppedIncoming bool // in its present state
+
 	put *filePut // the newest one
 
 	failedHosts    map[int]hostFailure
@@ -72,6 +74,7 @@ func (r *Restarter) trackVM(s *inventory, vm int) *vmRecord {
 		record.onSourceSince = time.Time{}
 		record.refusedCommand = refusal{}
 		record.unanswered = false
+		record.stoppedIncoming = false
 	}
 	if record.hostDown != own.machine.Down { // another loss: earlier attempts say nothing about it
 		record.hostDown = own.machine.Down

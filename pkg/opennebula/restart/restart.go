@@ -18,6 +18,7 @@
 //	commands.go     sends the commands
 //	record.go       what is remembered about a VM between passes
 //	files.go        puts UEFI variables and kernels on the new host
+//	incoming.go     stops a copy that a lost source has left half migrated
 //	cutoff.go       cuts off the lost clients of Ceph
 //	logins.go       closes the connections of drivers to a dead host
 //	hosts.go        disables a lost host, and returns it to use

@@ -75,6 +75,7 @@ type worldVM struct {
 	oned.Details
 	name      string
 	runsOn    []int
+	pausedOn  []int // of runsOn, the targets of an unfinished migration
 	bootFails bool
 	failsOn   []int // hosts on which its start fails
 	hasNoLock bool  // when the Preparer looks
@@ -399,7 +400,7 @@ func (w *world) Domains(ctx context.Context, node core.NodeName, name string) (l
 	domains := libvirt.Domains{}
 	for id, vm := range w.vms {
 		if slices.Contains(vm.runsOn, h.ID) {
-			domains[id] = false
+			domains[id] = slices.Contains(vm.pausedOn, h.ID)
 		}
 	}
 	w.mu.Unlock()
@@ -412,6 +413,18 @@ func (w *world) Domains(ctx context.Context, node core.NodeName, name string) (l
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+func (w *world) StopIncoming(_ context.Context, name string, id int) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	vm, target := w.vms[id], w.hostNamed(name).ID
+	w.sent = append(w.sent, fmt.Sprintf("stop incoming %s on %s", vm.name, name))
+	if slices.Contains(vm.pausedOn, target) {
+		vm.runsOn = slices.DeleteFunc(vm.runsOn, func(host int) bool { return host == target })
+		vm.pausedOn = nil
+	}
+	return nil
 }
 
 func (w *world) IsOff(_ context.Context, name core.NodeName) (bool, error) {

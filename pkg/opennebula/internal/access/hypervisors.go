@@ -34,9 +34,7 @@ func (d *Daemon) Crashes(ctx context.Context, service core.ServiceName, node cor
 	if node != "" {
 		return requests.Ask[[]libvirt.Crash](ctx, d.Server, requests.Caller{Name: "keepone"}, node, workCrashes, struct{}{}, func(string) {})
 	}
-	return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
-		return d.Login(ctx, service, host, script)
-	})}.Crashes(ctx)
+	return d.LibvirtOverSSH(service, host).Crashes(ctx)
 }
 
 func (d *Daemon) crashesHere(ctx context.Context, _ string, _ struct{}, _ func(string)) ([]libvirt.Crash, error) {

@@ -23,6 +23,11 @@ const MaxHostName = 100
 
 // HostOverSSH implements StorageFences.Remote.
 func (d *Daemon) HostOverSSH(service core.ServiceName, host string) FencedHost {
+	return d.LibvirtOverSSH(service, host)
+}
+
+// LibvirtOverSSH returns a host that is reached by the front-end's login.
+func (d *Daemon) LibvirtOverSSH(service core.ServiceName, host string) libvirt.Host {
 	return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
 		return d.Login(ctx, service, host, script)
 	})}

@@ -157,6 +157,10 @@ func (p restartParts) EndAndCountLogins(ctx context.Context, host string) (int, 
 	return p.server.EndLogins(ctx, p.service, host)
 }
 
+func (p restartParts) StopIncoming(ctx context.Context, host string, vm int) error {
+	return p.server.LibvirtOverSSH(p.service, host).StopIncoming(ctx, vm)
+}
+
 func (p restartParts) Domains(ctx context.Context, node core.NodeName, host string) (libvirt.Domains, error) {
 	return p.server.Domains(ctx, p.service, node, host)
 }
