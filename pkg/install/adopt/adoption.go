@@ -192,10 +192,8 @@ func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Pla
 	if err := writeContainerFiles(mount, front, plan); err != nil {
 		return err
 	}
-	if a.Zone != nil { // a trial, so that an error causes no downtime
-		if err := makeSingle(mount, plan.Enable); err != nil {
-			return err
-		}
+	if err := a.adaptCopy(mount, plan); err != nil { // a trial, so that an error causes no downtime
+		return err
 	}
 	began := time.Now()
 	if err := a.Confirm(ctx); err != nil {

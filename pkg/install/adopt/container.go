@@ -83,14 +83,14 @@ func replace(root *os.Root, path string, create func() error) error {
 	return create()
 }
 
-// forgetKey removes the adoption's key from the copy of root's authorized keys.
-func forgetKey(volume, id string) error {
+// forgetKey removes the adoption's key from the copy of the authorized keys in a home directory.
+func forgetKey(volume, home, id string) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
 		return fmt.Errorf("prepare container: %w", err)
 	}
 	defer root.Close()
-	const path = "rootfs/root/.ssh/authorized_keys"
+	path := filepath.Join("rootfs", cmp.Or(home, "/root"), ".ssh/authorized_keys")
 	text, err := root.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

@@ -111,6 +111,9 @@ func (c copier) args(dir string) []string {
 		"--modify-window=-1",
 		"--no-inc-recursive", "--info=progress2", "--timeout=300", "--filter=merge " + c.rules, "--rsh=" + strings.Join(shell, " "),
 	}
+	if c.machine.needsSudo() {
+		args = append(args, "--rsync-path="+ssh.AsRoot("rsync"))
+	}
 	if c.inPlace { // only the changed parts of a database are written
 		args = append(args, "--inplace")
 	}

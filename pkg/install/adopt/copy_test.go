@@ -84,7 +84,7 @@ func TestZerosAtTheEnd(t *testing.T) {
 	}
 	t.Setenv("OLD", old)
 	t.Setenv("PATH", filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
-	c := copier{machine: Machine{Target: "old", Dir: dir}, rules: rules, inPlace: canUpdateInPlace(own, own), report: func(Progress) {}}
+	c := copier{machine: Machine{Target: "root@old", Dir: dir}, rules: rules, inPlace: canUpdateInPlace(own, own), report: func(Progress) {}}
 	for range 2 {
 		if err := errors.Join(c.pass(t.Context(), volume, true), forceComparison(volume, time.Time{}, time.Time{})); err != nil {
 			t.Fatal(err)
@@ -205,7 +205,7 @@ func TestFurnish(t *testing.T) {
 	}
 	f := readFront(t, "0:31 / /var/lib/one/datastores/1 rw,relatime shared:2 - nfs4 nas:/images rw", "254:1 /srv/images /var/lib/one/datastores/1 rw - ext4 /dev/vda1 rw")
 	for range 2 { // an adoption may be continued
-		if err := errors.Join(writeContainerFiles(volume, f, MakePlan(f, serviceAt("10.77.0.51/24"), false)), forgetKey(volume, "1a")); err != nil {
+		if err := errors.Join(writeContainerFiles(volume, f, MakePlan(f, serviceAt("10.77.0.51/24"), false)), forgetKey(volume, "/root", "1a")); err != nil {
 			t.Fatal(err)
 		}
 	}

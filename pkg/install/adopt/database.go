@@ -38,7 +38,8 @@ exec timeout 20 "$client" --no-defaults --batch --skip-column-names --host="$1" 
 func (f Front) namesDatabaseHost() bool {
 	at := f.Database.Server
 	isLocal := at == "" || strings.EqualFold(at, "localhost") || isLoopback(at)
-	return f.Database.Backend == "mysql" && !isLocal
+	_, hasServer := backends[f.Database.Backend]
+	return hasServer && !isLocal
 }
 
 // ownDatabaseAddress returns the address of the old machine to which the name of the database server resolves.
@@ -58,22 +59,23 @@ func (f Front) hasRemoteDatabase() bool {
 }
 
 // probeDatabase checks what the container will need of the database server. It changes nothing.
-func (m Machine) probeDatabase(ctx context.Context, host string) (databaseProbe, error) {
+func (m Machine) probeDatabase(ctx context.Context, f Front) (databaseProbe, error) {
+	host := f.Database.Server
 	conf, err := m.readOnedConf(ctx)
 	if err != nil {
 		return databaseProbe{}, err
 	}
-	p := databaseProbe{port: conf.value("DB", "PORT")}
-	if p.port == "" || p.port == "0" {
-		p.port = "3306"
-	}
+	p := databaseProbe{port: fmt.Sprint(f.databasePort())}
 	if p.addresses, err = m.resolve(ctx, host); err != nil || len(p.addresses) == 0 {
 		return p, err
 	}
-	const byDefault = "oneadmin" // oned's user and password
-	password := strings.NewReader(cmp.Or(conf.value("DB", "PASSWD"), byDefault) + "\n")
-	account, err := m.Run(ctx, password, "sh", "-c", accountScript, "sh", host, p.port, cmp.Or(conf.value("DB", "USER"), byDefault))
-	p.account, p.noAccount = strings.TrimSpace(account), err
+	p.noAccount = errors.New("only its server can read pg_hba.conf")
+	if f.Database.Backend == "mysql" {
+		const byDefault = "oneadmin" // oned's user and password
+		password := strings.NewReader(cmp.Or(conf.value("DB", "PASSWD"), byDefault) + "\n")
+		account, err := m.Run(ctx, password, "sh", "-c", accountScript, "sh", host, p.port, cmp.Or(conf.value("DB", "USER"), byDefault))
+		p.account, p.noAccount = strings.TrimSpace(account), err
+	}
 	dialer := net.Dialer{Timeout: databaseTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(p.addresses[0].String(), p.port))
 	if err == nil {

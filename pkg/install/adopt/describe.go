@@ -52,15 +52,15 @@ func Describe(f Front, p Plan) string {
 }
 
 func databaseText(f Front) string {
-	name := map[string]string{"mysql": "MariaDB or MySQL", "sqlite": "SQLite"}[f.Database.Backend]
-	if name == "" {
-		name = "unknown"
+	name := cmp.Or(backends[f.Database.Backend].name, "unknown")
+	if f.usesSQLite() {
+		name = "SQLite"
 	}
 	if f.hasRemoteDatabase() {
 		return name + " on " + f.Database.Server + ", not copied"
 	}
 	for _, d := range f.Databases {
-		if strings.HasSuffix(d.Path, ".db") == (f.Database.Backend == "sqlite") {
+		if d.Path == f.databaseFiles() {
 			name += fmt.Sprintf(", %s in %s", sizeText(d.Bytes), d.Path)
 		}
 	}

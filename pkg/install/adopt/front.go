@@ -1,6 +1,7 @@
 package adopt
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -44,7 +45,13 @@ type Front struct {
 	// unlistedName is the machine's name if /etc/hosts lacks it, and the machine queries a local name server.
 	unlistedName string
 
-	unitFiles map[string]string // state of each installed unit of OpenNebula, such as "disabled"
+	loginHome        string         // of the user who has logged in
+	location         string         // DATASTORE_LOCATION of oned.conf, or empty
+	databasePortText string         // as in oned.conf
+	listeners        map[int]string // the unit that listens on a TCP port, where that is known
+	onedUnits        []string       // the units and scopes in which a process of oned runs
+
+	unitFiles map[string]string // state of each installed unit, such as "disabled"
 	inZone    bool              // oned reports that it is a server of a zone
 	probe     databaseProbe     // if oned.conf names a host for the database
 	surveyed  bool              // all servers of its zone were inspected
@@ -75,7 +82,7 @@ type Size struct {
 
 // Database says where OpenNebula stores its data.
 type Database struct {
-	Backend string // sqlite, mysql or empty
+	Backend string // sqlite, mysql, postgresql or empty
 	Server  string
 }
 
@@ -149,7 +156,21 @@ func parseFront(text string) (Front, error) {
 	}
 	f.unlistedName = s.first("unlisted name")
 	f.Sharing = parseSharing(s)
-	f.Database, f.ServerID = parseOned(strings.Join(s["oned"], "\n"))
+	f.loginHome = cmp.Or(s.first("home"), "/root")
+	f.onedUnits = s["oned units"]
+	f.listeners = map[int]string{}
+	for _, line := range s["listeners"] {
+		address, unit, _ := strings.Cut(line, " ")
+		if ports := parsePorts([]string{address}); len(ports) == 1 && unit != "init.scope" { // systemd listens for a socket unit
+			f.listeners[ports[0]] = unit
+		}
+	}
+	conf := strings.Join(s["oned"], "\n")
+	f.Database, f.ServerID = parseOned(conf)
+	f.databasePortText = parseOnedConf(conf).value("DB", "PORT")
+	if match := locationValue.FindStringSubmatch(conf); match != nil {
+		f.location = path.Clean(cmp.Or(match[1], match[2]))
+	}
 	return f, nil
 }
 
@@ -253,6 +274,7 @@ var (
 	databaseSection = regexp.MustCompile(`(?is)\bDB\s*=\s*\[(.*?)\]`)
 	backendValue    = regexp.MustCompile(`(?i)\bBACKEND\s*=\s*"?([^"\s,]*)`)
 	serverValue     = regexp.MustCompile(`(?i)\bSERVER\s*=\s*"?([^"\s,]*)`)
+	locationValue   = regexp.MustCompile(`(?im)^\s*DATASTORE_LOCATION\s*=\s*(?:"(/[^"]*)"|(/\S*))`)
 	serverID        = regexp.MustCompile(`(?i)\bSERVER_ID\s*=\s*"?(-?\d+)`)
 )
 

@@ -3,6 +3,8 @@
 export LC_ALL=C PATH=/usr/sbin:/usr/bin:/sbin:/bin:"$PATH"
 echo "== user"
 id -u
+echo "== home"
+getent passwd "${SUDO_USER:-$(id -un)}" | cut -d: -f6
 echo "== host"
 hostname
 echo "== release"
@@ -30,7 +32,11 @@ echo "== unlisted name"
 grep -qsE '^nameserver[[:space:]]+(127\.|::1)' /etc/resolv.conf && ! getent -s files hosts "$(hostname)" >/dev/null && hostname
 echo "== stores"
 # Before the mounts, because stat makes an automounter mount the datastore.
-for store in /var/lib/one/datastores /var/lib/one/datastores/*; do timeout 20 stat -f "$store" >/dev/null 2>&1; timeout 20 readlink -m "$store"; done
+location=$(sed -n -E 's/^[[:space:]]*DATASTORE_LOCATION[[:space:]]*=[[:space:]]*("(\/[^"]*)"|(\/[^[:space:]#]*)).*/\2\3/Ip' /etc/one/oned.conf 2>/dev/null | tail -n 1)
+location=${location%/}
+set -- /var/lib/one/datastores/*
+[ "${location:=/var/lib/one/datastores}" = /var/lib/one/datastores ] || set -- "$@" "$location"/*
+for store in /var/lib/one/datastores "$location" "$@"; do timeout 20 stat -f "$store" >/dev/null 2>&1; timeout 20 readlink -m "$store"; done
 echo "== exports"
 cat /var/lib/nfs/etab 2>/dev/null
 echo "== auto-nfs"
@@ -47,18 +53,27 @@ cat /proc/swaps
 echo "== units"
 systemctl list-units --type=service,socket,timer --state=active,activating --no-legend --plain | awk '{ print $1 }'
 echo "== unit files"
-systemctl list-unit-files --no-legend 'opennebula*' | awk '{ print $1, $2 }'
+systemctl list-unit-files --type=service,socket,timer --no-legend | awk '{ print $1, $2 }'
 echo "== ports"
 ss -H -l -t -n 2>/dev/null | awk '{ print $4 }'
+# The innermost service or scope of a process. In a container with cgroup v1 the path may begin with units of its host.
+unit_of() { grep -E '^0::|name=systemd' "/proc/$1/cgroup" 2>/dev/null | grep -oE '[^/]+\.(service|scope)' | tail -n 1; }
+echo "== listeners"
+ss -H -l -t -n -p 2>/dev/null | while read -r _ _ _ address _ users; do
+	pid=${users#*pid=}
+	[ "$pid" = "$users" ] || echo "$address $(unit_of "${pid%%,*}")"
+done
+echo "== oned units"
+for comm in $(grep -lx oned /proc/[0-9]*/comm 2>/dev/null); do unit_of "$(basename "${comm%/comm}")"; done | sort -u
 echo "== oned"
 # Without passwords and comments. A password may contain #.
 sed -e 's/PASSWD *= *"[^"]*"//' -e 's/#.*//' /etc/one/oned.conf 2>/dev/null
 echo "== backups"
 # A stop of the database would break them. Programs that copy files are not disturbed.
-cat /proc/[0-9]*/comm 2>/dev/null | grep -xE 'mysqldump|mariadb-dump|mariabackup|mariadb-backup|xtrabackup|onedb|sqlite3'
+cat /proc/[0-9]*/comm 2>/dev/null | grep -xE 'mysqldump|mariadb-dump|mariabackup|mariadb-backup|xtrabackup|pg_dump|pg_dumpall|pg_basebackup|onedb|sqlite3'
 echo "== datastores"
-for store in /var/lib/one/datastores/*; do [ ! -e "$store" ] || timeout 20 du -s -x -B 1 "$store"; done
+for store; do [ ! -e "$store" ] || timeout 20 du -s -x -B 1 "$store"; done
 echo "== databases"
-for base in /var/lib/mysql; do [ ! -d "$base" ] || timeout 20 du -s -x -B 1 "$base"; done
+for base in /var/lib/mysql /var/lib/postgresql; do [ ! -d "$base" ] || timeout 20 du -s -x -B 1 "$base"; done
 for base in /var/lib/one/one.db; do [ ! -f "$base" ] || du -B 1 "$base"; done
 echo "== end"

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 )
 
 //go:embed inspect.sh
@@ -47,6 +48,10 @@ func (e stateError) Is(target error) bool { return target == ErrState } //nolint
 // Inspect returns what is on the old machine. It changes nothing there.
 func (m Machine) Inspect(ctx context.Context) (Front, error) {
 	greeting, text, err := m.run(ctx, strings.NewReader(inspectScript), "sh", "-s")
+	if errors.Is(err, ssh.ErrNoSudo) { // the plan has the refusal
+		m.asLogin = true
+		greeting, text, err = m.run(ctx, strings.NewReader(inspectScript), "sh", "-s")
+	}
 	var failed *exitError
 	if err != nil && !errors.As(err, &failed) { // the last command of a section may fail
 		return Front{}, err
@@ -67,7 +72,7 @@ func (m Machine) Inspect(ctx context.Context) (Front, error) {
 	}
 	f.Version, f.inZone = m.version(ctx)
 	if f.namesDatabaseHost() {
-		f.probe, err = m.probeDatabase(ctx, f.Database.Server)
+		f.probe, err = m.probeDatabase(ctx, f)
 	}
 	return f, err
 }
@@ -127,7 +132,9 @@ func (m Machine) installKey(ctx context.Context, id string) error {
 			return fmt.Errorf("create key: %w", err)
 		}
 		const add = `umask 077; mkdir -p ~/.ssh; printf '%s\n' "$1" >>~/.ssh/authorized_keys`
-		if _, err := m.Run(ctx, nil, "sh", "-c", add, "sh", strings.TrimSpace(string(public))); err != nil {
+		login := m
+		login.asLogin = true
+		if _, err := login.Run(ctx, nil, "sh", "-c", add, "sh", strings.TrimSpace(string(public))); err != nil {
 			return fmt.Errorf("add key on the old machine: %w", err)
 		}
 		if err := os.Rename(fresh, m.keyFile()); err != nil {

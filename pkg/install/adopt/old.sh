@@ -69,7 +69,8 @@ active() {
 
 # forget_key ends keepone's access to this machine.
 forget_key() {
-	keys=$root/root/.ssh/authorized_keys
+	keys=$root$(cat "$dir/home" 2>/dev/null || say /root)/.ssh/authorized_keys
+	rm -f "$root/etc/sudoers.d/keepone-adopt"
 	[ ! -e "$keys" ] || sed -i "/ keepone-adopt-$(cat "$dir/id")\$/d" "$keys"
 }
 
@@ -96,6 +97,7 @@ install) # ID, unit names, -- and addresses to give away, and in a zone -- and t
 		fail 6 "another adoption of this machine has begun: $(cat "$dir/id")"
 	fi
 	printf '%s\n' "$1" | write "$dir/id"
+	[ -z "${SUDO_USER:-}" ] || [ -n "$root" ] || getent passwd "$SUDO_USER" | cut -d: -f6 | write "$dir/home"
 	shift
 	: >"$dir/units.new"
 	while [ $# -gt 0 ] && [ "$1" != -- ]; do

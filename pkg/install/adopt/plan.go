@@ -27,7 +27,8 @@ type Plan struct {
 	Bytes    uint64   // to copy
 	Enable   []string // units that are disabled on the old machine, and start in the container
 
-	ownName string // to add to /etc/hosts in the container; empty: none
+	ownName   string // to add to /etc/hosts in the container; empty: none
+	loginHome string // has the adoption's key, which the container must not accept
 
 	zone     *Zone        // nil for a single front-end
 	members  []member     // in the order of zone.Servers
@@ -35,39 +36,16 @@ type Plan struct {
 	floating []netip.Addr // those of Yield that a hook adds, and that an undo therefore does not
 }
 
-// Units of the old machine, by what happens to them. A unit that matches no pattern stays on the old machine only,
-// so that no service runs twice.
-var (
-	// Sunstone may run behind a web server, with its sessions in memcached.
-	frontUnits = regexp.MustCompile(`^(opennebula.*|mariadb.*|mysql.*|apache2|httpd|nginx|memcached|guacd)\.(service|socket|timer)$`)
-	// These belong to every system.
-	systemUnits = regexp.MustCompile(`^(systemd-.*|dbus.*|cron|crond|anacron|rsyslog|syslog|ssh|sshd|ssh@.*|sshd@.*|user@.*|user-runtime-dir@.*|session-.*|polkit|` +
-		`getty@.*|serial-getty@.*|console-getty|e2scrub.*|fstrim|logrotate|apt-daily.*|dpkg-db-backup|man-db|dnf-makecache|unattended-upgrades|postfix.*|exim4.*|keepone-adopt.*)\.(service|socket|timer)$`)
-)
-
-// hardwareUnits work only outside a container. keepone sets the addresses of the container, and the node sets the
-// clock.
-var hardwareUnits = []string{
-	"systemd-networkd.service", "systemd-networkd.socket", "systemd-networkd-wait-online.service", "networking.service", "NetworkManager.service",
-	"NetworkManager-wait-online.service", "network.service", "ifupdown-wait-online.service", "systemd-udevd.service", "systemd-udevd-control.socket",
-	"systemd-udevd-kernel.socket", "systemd-udev-trigger.service", "systemd-udev-settle.service", "systemd-timesyncd.service", "chrony.service",
-	"chronyd.service", "ntp.service", "ntpd.service", "ntpsec.service", "getty.target", "systemd-modules-load.service", "lvm2-monitor.service",
-	"multipathd.service", "mdmonitor.service", "smartmontools.service", "smartd.service", "irqbalance.service", "kdump.service", "cloud-init.service",
-	"cloud-init-local.service", "cloud-config.service", "cloud-final.service", "qemu-guest-agent.service", "open-vm-tools.service",
-}
-
 // withoutCopy lists what the container does not need, or what keepone writes there.
 var withoutCopy = []string{
 	"/proc/*", "/sys/*", "/dev/*", "/run/*", "/tmp/*", "/lost+found", "/boot/*", "/lib/modules/*", "/usr/lib/modules/*", "/lib/firmware/*", "/usr/lib/firmware/*",
-	"/etc/fstab", "/etc/resolv.conf", "/etc/keepone-adopt", "/etc/systemd/system/keepone-adopt*", "/etc/systemd/system/*/keepone-adopt*",
+	"/etc/fstab", "/etc/resolv.conf", "/etc/keepone-adopt", sudoersFile, "/etc/systemd/system/keepone-adopt*", "/etc/systemd/system/*/keepone-adopt*",
 }
 
-var (
-	diskTypes = []string{"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "jfs", "reiserfs", "overlay"}
-	netTypes  = regexp.MustCompile(`^(nfs|nfs4|cifs|smb3|ceph|glusterfs|fuse\..*|ocfs2|gfs2|lustre|9p|virtiofs)$`)
-)
+// diskTypes are the file systems that belong to one machine, and are copied.
+var diskTypes = []string{"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "jfs", "reiserfs", "bcachefs", "vfat", "exfat", "ntfs3", "overlay"}
 
-// datastores is OpenNebula's folder for images and running guests.
+// datastores is OpenNebula's default folder for images and running guests.
 const datastores = "/var/lib/one/datastores"
 
 // MakePlan returns how to adopt the front-end as a service. skipStores leaves out the images.
@@ -76,6 +54,7 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 	p.Refusals = append(refuseMachine(f), refuseFront(f)...)
 	p.addresses(f, service)
 	p.database(f, service)
+	p.refuseDatabaseServer(f)
 	if f.Resolver == "" {
 		p.refuse("%s uses only a local name server, which the container would not have, and this node has no usable one either. Add one to "+
 			"/etc/resolv.conf of either machine, such as: nameserver 10.0.0.1", f.Host)
@@ -84,22 +63,8 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 			f.Host, strings.Join(strings.Fields(strings.ReplaceAll(f.Resolver, "nameserver", "")), ", "))
 	}
 	p.ownName = f.unlistedName
-	var alone []string
-	for _, unit := range f.Units {
-		switch {
-		case frontUnits.MatchString(unit):
-			p.Stop = append(p.Stop, unit)
-		case !systemUnits.MatchString(unit) && !slices.Contains(hardwareUnits, unit):
-			alone = append(alone, unit)
-		}
-	}
-	if !slices.ContainsFunc(p.Stop, func(unit string) bool { return strings.HasPrefix(unit, "opennebula") }) {
-		p.refuse("no OpenNebula unit is active on %s: start it with systemctl, so that it can be stopped and started in the same way", f.Host)
-	}
-	p.Mask = slices.Concat(hardwareUnits, alone)
-	if len(alone) > 0 {
-		p.note("These services stay on %s and do not start in the container: %s.", f.Host, strings.Join(alone, ", "))
-	}
+	p.loginHome = f.loginHome
+	p.units(f)
 	p.files(f, skipStores)
 	p.shares(f, service)
 	return p
@@ -117,7 +82,9 @@ func (p *Plan) note(format string, args ...any) {
 func refuseMachine(f Front) []string {
 	var p Plan
 	if f.User != "0" {
-		p.refuse("the login on %s is not root: keepone must read the whole system and stop services. Use root@HOST", f.Host)
+		p.refuse("the login on %s is not root, and can't use sudo without a password. keepone must read the whole system and stop services, "+
+			"and must be able to continue unattended after a reboot. Use root@HOST, or run this there: %s. "+
+			"keepone removes that file at the end of the adoption, and does not copy it", f.Host, sudoersCommand)
 	}
 	if f.Greeting != "" {
 		p.refuse("the login shell on %s prints %q before each command, which rsync mistakes for data. Add this line at the top of .bashrc there: "+
@@ -225,8 +192,10 @@ func (p *Plan) files(f Front, skipStores bool) {
 		p.Exclude = append(p.Exclude, "- "+literal(file))
 	}
 	if skipStores {
-		p.Exclude = append(p.Exclude, "- "+datastores+"/*")
-		p.note("The datastores below %s are not copied: mount or copy them there before guests are started.", datastores)
+		for _, location := range f.locations() {
+			p.Exclude = append(p.Exclude, "- "+wildcards.ReplaceAllString(location, `\$0`)+"/*")
+		}
+		p.note("The datastores below %s are not copied: mount or copy them there before guests are started.", strings.Join(f.locations(), " and "))
 	}
 	for _, m := range f.Mounts {
 		if m.SameAs != "" && !isNeverCopied(m.Path) { // copied once, and mounted again

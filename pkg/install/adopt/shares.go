@@ -30,12 +30,39 @@ func parseSharing(s sections) Sharing {
 	return sharing
 }
 
-// localFUSETypes are FUSE file systems that show the machine itself, and store nothing.
-var localFUSETypes = []string{"fuse.lxcfs", "fuse.snapfuse", "fuse.squashfuse", "fuse.gvfsd-fuse", "fuse.portal", "fuse.vmware-vmblock"}
+// The file systems whose contents are not copied, because no front-end can have stored anything there.
+var (
+	// kernelTypes show the machine itself.
+	kernelTypes = []string{
+		"proc", "sysfs", "devtmpfs", "devpts", "cgroup", "cgroup2", "rpc_pipefs", "nfsd", "binfmt_misc", "autofs", "securityfs", "debugfs", "tracefs",
+		"configfs", "fusectl", "mqueue", "hugetlbfs", "bpf", "pstore", "efivarfs", "nsfs", "selinuxfs",
+		"fuse.lxcfs", "fuse.gvfsd-fuse", "fuse.portal", "fuse.vmware-vmblock",
+	}
+	// volatileTypes are empty after a boot, or show an image file or a disc.
+	volatileTypes = []string{"tmpfs", "ramfs", "squashfs", "erofs", "iso9660", "udf", "fuse.snapfuse", "fuse.squashfuse"}
+)
 
+// isShare reports whether other machines may use a file system too. That is assumed of every type that is not known.
 func isShare(m Mount) bool {
-	isRemote := netTypes.MatchString(m.Type) && !slices.Contains(localFUSETypes, m.Type)
-	return isRemote && m.Path != "/" && !isNeverCopied(m.Path)
+	isKnown := slices.Contains(diskTypes, m.Type) || slices.Contains(kernelTypes, m.Type) || slices.Contains(volatileTypes, m.Type)
+	return !isKnown && m.Path != "" && m.Path != "/" && !isNeverCopied(m.Path)
+}
+
+// volatile names the file systems that are neither copied nor shared, and refuses one that contains data of the front-end.
+func (p *Plan) volatile(f Front) {
+	var paths []string
+	for _, m := range f.Mounts {
+		if !slices.Contains(volatileTypes, m.Type) || m.Path == "/" || isNeverCopied(m.Path) {
+			continue
+		}
+		paths = append(paths, m.Path)
+		if slices.ContainsFunc(append(f.stores(), f.databaseFiles()), func(data string) bool { return f.mountOf(data).Path == m.Path }) {
+			p.refuse("%s has a datastore or its database on the %s at %s, which is not copied. Move it to a disk or a share", f.Host, m.Type, m.Path)
+		}
+	}
+	if len(paths) > 0 {
+		p.note("These file systems are in memory or in image files, and are empty folders in the container: %s.", strings.Join(paths, ", "))
+	}
 }
 
 // shares refuses a front-end that would not find its datastores in the container, or would find a copy of them.
@@ -61,11 +88,12 @@ func (p *Plan) shares(f Front, service core.ServiceSpec) {
 		default:
 			p.note("%s (%s) is not copied. The container gets that share from its node.", m.Path, m.Source)
 		}
-		if isShare(m) && f.Database.Backend == "sqlite" && below(sqliteFile, m.Path) {
+		if isShare(m) && f.mountOf(f.databaseFiles()).Path == m.Path {
 			p.refuse("the database %s is on the share %s. keepone can cut a failed node off from the volume, but not from a share, so two front-ends "+
-				"could write to it. Move /var/lib/one to a local disk of %s, and keep only the datastores on the share", sqliteFile, m.Source, f.Host)
+				"could write to it. Move it to a local disk of %s, and keep only the datastores on the share", f.databaseFiles(), m.Source, f.Host)
 		}
 	}
+	p.volatile(f)
 	if len(sections) > 0 {
 		p.note("Network file systems are not copied. Service %s needs these sections. mount is the mount point on the nodes, which you may change:\n\n%s",
 			service.Name, strings.TrimSpace(strings.Join(sections, "\n")))
@@ -78,8 +106,28 @@ func (p *Plan) shares(f Front, service core.ServiceSpec) {
 
 const sqliteFile = "/var/lib/one/one.db"
 
+// databaseFiles returns the file or folder of a database on the old machine, or "".
+func (f Front) databaseFiles() string {
+	switch {
+	case f.usesSQLite():
+		return sqliteFile
+	case f.hasRemoteDatabase():
+		return ""
+	}
+	return backends[f.Database.Backend].data
+}
+
+// locations returns the folders that contain the datastores. Those that were created before DATASTORE_LOCATION was set stay
+// in the default one.
+func (f Front) locations() []string {
+	if f.location == "" || f.location == datastores {
+		return []string{datastores}
+	}
+	return []string{datastores, f.location}
+}
+
 // stores returns the directories of the datastores.
-func (f Front) stores() []string { return append([]string{datastores}, f.Sharing.Stores...) }
+func (f Front) stores() []string { return append(f.locations(), f.Sharing.Stores...) }
 
 // exportedStores returns the exports that contain a local datastore, or are in one.
 func (f Front) exportedStores() []string {
@@ -102,6 +150,9 @@ func (f Front) exportedStores() []string {
 // mountOf returns the mount that contains a path.
 func (f Front) mountOf(at string) Mount {
 	var closest Mount
+	if at == "" {
+		return closest
+	}
 	for _, m := range f.Mounts {
 		if below(at, m.Path) && len(m.Path) > len(closest.Path) {
 			closest = m

@@ -42,6 +42,25 @@ func (e *exitError) Error() string { return e.text }
 type Machine struct {
 	Target string // user and host, as for ssh
 	Dir    string // directory with the adoption's own key and the machine's host keys
+
+	asLogin bool // commands run without sudo
+}
+
+// sudoersFile lets the login use sudo without a password during the adoption. The operator writes it with sudoersCommand.
+const (
+	sudoersFile    = "/etc/sudoers.d/keepone-adopt"
+	sudoersCommand = `echo "$USER ALL=(root) NOPASSWD: ALL" | sudo tee ` + sudoersFile
+)
+
+// needsSudo reports whether commands have to become root. A target without a user may have any, from ssh's configuration.
+func (m Machine) needsSudo() bool { return !m.asLogin && !strings.HasPrefix(m.Target, "root@") }
+
+// user returns the user of the target, or root.
+func (m Machine) user() string {
+	if at := strings.LastIndex(m.Target, "@"); at > 0 {
+		return m.Target[:at]
+	}
+	return "root"
 }
 
 // CheckPrograms returns an error if this node lacks a program that an adoption runs.
@@ -80,7 +99,11 @@ func (m Machine) client() ssh.Client {
 	if _, err := os.Stat(m.keyFile()); err == nil {
 		options = append(options, "-i", m.keyFile())
 	}
-	return ssh.Client{Destination: m.Target, Socket: filepath.Join(m.Dir, "ssh"), Options: options}
+	client := ssh.Client{Destination: m.Target, Socket: filepath.Join(m.Dir, "ssh"), Options: options}
+	if m.needsSudo() {
+		client.Sudo = &ssh.Sudo{}
+	}
+	return client
 }
 
 // Run runs a program on the old machine and returns its standard output.
@@ -126,6 +149,8 @@ func (m Machine) runLine(ctx context.Context, stdin io.Reader, line string) (str
 		return "", fmt.Errorf("%w: %w", ErrUnreachable, err)
 	case errors.Is(err, ssh.ErrLost):
 		return "", fmt.Errorf("%w: %s", ErrUnreachable, cause)
+	case errors.Is(err, ssh.ErrNoSudo):
+		return "", fmt.Errorf("%s: %w. Run this there: %s", m.Target, err, sudoersCommand)
 	case errors.As(err, &exit):
 		return out.String(), &exitError{exit.ExitCode(), cause}
 	}

@@ -72,11 +72,11 @@ func (a *Adoption) copyRest(ctx context.Context, c copier, mount string, plan Pl
 		return nil // the next renewal repeats a lost one, and the old machine decides at the switch
 	})
 	err := c.pass(ctx, filepath.Join(mount, "rootfs"), true)
-	if err == nil && a.Zone != nil {
-		err = makeSingle(mount, plan.Enable)
+	if err == nil {
+		err = a.adaptCopy(mount, plan)
 	}
 	if err == nil {
-		err = errors.Join(forgetKey(mount, a.ID), addOwnName(mount, plan.ownName), syncAll(a.volume))
+		err = errors.Join(forgetKey(mount, plan.loginHome, a.ID), addOwnName(mount, plan.ownName), syncAll(a.volume))
 	}
 	return errors.Join(err, stop())
 }

@@ -13,6 +13,27 @@ import (
 // unitFolders are the folders of the copy in which systemd searches for a unit, in its order.
 var unitFolders = []string{"etc/systemd/system", "usr/local/lib/systemd/system", "usr/lib/systemd/system", "lib/systemd/system"}
 
+// adaptCopy makes the changes without which the copy would not start OpenNebula. The next pass of the copy reverts them.
+func (a *Adoption) adaptCopy(volume string, plan Plan) error {
+	if a.Zone != nil {
+		return makeSingle(volume, plan.Enable)
+	}
+	root, err := os.OpenRoot(filepath.Join(volume, "rootfs"))
+	if err != nil {
+		return fmt.Errorf("enable units in the copy: %w", err)
+	}
+	defer root.Close()
+	return enableUnits(root, plan.Enable)
+}
+
+func enableUnits(root *os.Root, units []string) error {
+	var errs []error
+	for _, unit := range units {
+		errs = append(errs, enableUnit(root, unit))
+	}
+	return errors.Join(errs...)
+}
+
 // makeSingle turns the copy of a zone's leader into a single front-end. The next pass of the copy reverts that. Symbolic
 // links in the copy can't redirect these writes out of the volume.
 func makeSingle(volume string, enable []string) error {
@@ -21,11 +42,7 @@ func makeSingle(volume string, enable []string) error {
 		return fmt.Errorf("make the copy a single front-end: %w", err)
 	}
 	defer root.Close()
-	err = errors.Join(rewriteOnedConf(root), forgetHooks(root))
-	for _, unit := range enable {
-		err = errors.Join(err, enableUnit(root, unit))
-	}
-	if err != nil {
+	if err := errors.Join(rewriteOnedConf(root), forgetHooks(root), enableUnits(root, enable)); err != nil {
 		return fmt.Errorf("make the copy a single front-end: %w", err)
 	}
 	return nil

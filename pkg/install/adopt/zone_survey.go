@@ -85,7 +85,7 @@ func surveyZone(ctx context.Context, named Machine, front Front, targets map[str
 	}
 	unused := maps.Clone(targets)
 	for _, entry := range pool {
-		server := Server{ID: entry.ID, Name: entry.Name, Target: destination(entry, targets, known)}
+		server := Server{ID: entry.ID, Name: entry.Name, Target: destination(entry, named.user(), targets, known)}
 		delete(unused, entry.Name)
 		delete(unused, strconv.Itoa(entry.ID))
 		if entry.ID == front.ServerID {
@@ -106,15 +106,15 @@ func surveyZone(ctx context.Context, named Machine, front Front, targets map[str
 	return s, nil
 }
 
-// destination returns how to log in to a server: as the operator specifies, as before, or at the host of its endpoint.
-func destination(entry poolServer, targets map[string]string, known *Zone) string {
+// destination returns how to log in to a server: as the operator specifies, as before, or as user at the host of its endpoint.
+func destination(entry poolServer, user string, targets map[string]string, known *Zone) string {
 	var before string
 	if known != nil {
 		if i := slices.IndexFunc(known.Servers, func(s Server) bool { return s.ID == entry.ID }); i >= 0 {
 			before = known.Servers[i].Target
 		}
 	}
-	return cmp.Or(targets[strconv.Itoa(entry.ID)], targets[entry.Name], before, "root@"+entry.host())
+	return cmp.Or(targets[strconv.Itoa(entry.ID)], targets[entry.Name], before, user+"@"+entry.host())
 }
 
 // inspectMember inspects one server. It fails unless the machine is that server of that zone, because keepone would
@@ -183,7 +183,6 @@ func (s survey) plan(named Front, service core.ServiceSpec, skipStores bool) (Fr
 	leader.front.floating, leader.front.surveyed = floating, true
 	p := MakePlan(leader.front, service, skipStores)
 	p.zone = &Zone{ID: s.zone, Source: leader.ID}
-	p.Enable = unitsToEnable(leader.front)
 	released := s.released(service, floating)
 	for _, m := range s.members {
 		m.front.floating, m.front.surveyed = floating, true
@@ -201,9 +200,6 @@ func (s survey) plan(named Front, service core.ServiceSpec, skipStores bool) (Fr
 	p.floatingAddresses(floating, service)
 	p.note("All servers of the zone stop at the switch, and stay disabled. The container is a copy of the leader, %s, without SERVER_ID and the Raft hooks. "+
 		"Files that exist only on the other servers, such as logs of VMs, are not copied.", leader.front.Host)
-	if len(p.Enable) > 0 {
-		p.note("These units run on the leader without being enabled, and are enabled in the container: %s.", strings.Join(p.Enable, ", "))
-	}
 	return leader.front, p
 }
 
@@ -265,20 +261,7 @@ func unitsToBar(f Front, active []string) []string {
 	for _, unit := range slices.Sorted(maps.Keys(f.unitFiles)) {
 		state := f.unitFiles[unit]
 		canStart := !strings.HasPrefix(state, "masked") && state != "alias" && state != "bad" && !strings.Contains(unit, "@.")
-		if canStart && frontUnits.MatchString(unit) && !slices.Contains(all, unit) {
-			all = append(all, unit)
-		}
-	}
-	return all
-}
-
-// unitsToEnable returns the units of OpenNebula that run on the leader although they are disabled. The leader's hook
-// may have started them, and the container runs no hook.
-func unitsToEnable(f Front) []string {
-	var all []string
-	for _, unit := range f.Units {
-		_, hasTimer := f.unitFiles[strings.TrimSuffix(unit, ".service")+".timer"]
-		if f.unitFiles[unit] == "disabled" && !hasTimer {
+		if canStart && strings.HasPrefix(unit, "opennebula") && frontUnits.MatchString(unit) && !slices.Contains(all, unit) {
 			all = append(all, unit)
 		}
 	}

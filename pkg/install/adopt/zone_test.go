@@ -481,7 +481,7 @@ func TestRecords(t *testing.T) {
 	}
 	record, err := Load(dir)
 	a := &Adoption{Record: record, Dir: dir}
-	if err != nil || a.Step != Running || !slices.Equal(a.machines(), []Machine{{"root@old", dir}}) {
+	if err != nil || a.Step != Running || !slices.Equal(a.machines(), []Machine{{Target: "root@old", Dir: dir}}) {
 		t.Errorf("got %+v, %v", record, err)
 	}
 	a, _ = newFakeZone(t).adoption(Switching)

@@ -82,6 +82,10 @@ func Add(ctx context.Context, c *console.Console, targets []string, answersFile 
 // add installs keepone on one node and joins it. If that is interrupted, or the node is not ready
 // in time, it continues from where it was: each step can be repeated.
 func (a *adder) add(ctx context.Context, node sshNode) error {
+	node, err := node.asRoot(ctx, a.c)
+	if err != nil {
+		return err
+	}
 	for tries := 1; ; tries++ {
 		connected, err := a.tryAdd(ctx, node)
 		if err == nil {

@@ -117,7 +117,7 @@ func AddGuards(ctx context.Context, c *console.Console, targets []string, steps 
 		return fmt.Errorf("read keepone-host: %w", err)
 	}
 	return eachHost(c, targets, "add", func(host sshNode) error {
-		names, err := checkHost(ctx, host)
+		host, names, err := checkHost(ctx, c, host)
 		if err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func AddGuards(ctx context.Context, c *console.Console, targets []string, steps 
 // off a host whose heartbeats stop.
 func RemoveGuards(ctx context.Context, c *console.Console, targets []string, steps GuardSteps) error {
 	return eachHost(c, targets, "remove", func(host sshNode) error {
-		names, unreachable := checkHost(ctx, host)
+		host, names, unreachable := checkHost(ctx, c, host)
 		name, _, err := steps.Remove(ctx, names)
 		if err != nil {
 			return errors.Join(err, unreachable)
@@ -201,12 +201,15 @@ func eachHost(c *console.Console, targets []string, verb string, do func(sshNode
 	return nil
 }
 
-// checkHost returns the names of a host, and an error if this node's guard can't run there.
-func checkHost(ctx context.Context, host sshNode) (names []string, err error) {
-	names = []string{host.client.Destination}
+// checkHost returns the host with commands that run as root, its names, and an error if this node's guard can't run there.
+func checkHost(ctx context.Context, c *console.Console, login sshNode) (host sshNode, names []string, err error) {
+	names = []string{login.client.Destination}
+	if host, err = login.asRoot(ctx, c); err != nil {
+		return host, names, err
+	}
 	out, err := host.run(ctx, connectTimeout, nil, hostFactsScript)
 	if err != nil {
-		return names, err
+		return host, names, err
 	}
 	facts := map[string]string{}
 	for line := range strings.Lines(out) {
@@ -215,7 +218,7 @@ func checkHost(ctx context.Context, host sshNode) (names []string, err error) {
 	}
 	var here unix.Utsname
 	if err := unix.Uname(&here); err != nil {
-		return names, fmt.Errorf("read this node's architecture: %w", err)
+		return host, names, fmt.Errorf("read this node's architecture: %w", err)
 	}
 	names = append(names, facts["name"])
 	switch {
@@ -226,5 +229,5 @@ func checkHost(ctx context.Context, host sshNode) (names []string, err error) {
 	case facts["systemd"] == "":
 		err = errors.New("it does not run systemd, which is needed to start keepone-guard")
 	}
-	return names, err
+	return host, names, err
 }

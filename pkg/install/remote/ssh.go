@@ -23,6 +23,7 @@ import (
 // sshNode is a node that is reached over SSH.
 type sshNode struct {
 	target string // as the operator wrote it
+	user   string
 	client ssh.Client
 	err    io.Writer
 }
@@ -50,7 +51,7 @@ func newSSHNode(target, dir string, errs io.Writer) (sshNode, error) {
 	if port != "" {
 		client.Options = append(client.Options, "-p", port)
 	}
-	return sshNode{target: target, client: client, err: errs}, nil
+	return sshNode{target: target, user: user, client: client, err: errs}, nil
 }
 
 // splitPort splits HOST, HOST:PORT, [HOST] or [HOST]:PORT. Without a port or brackets it returns no port,
@@ -82,7 +83,7 @@ func newSSHNodes(targets []string, dir string, errs io.Writer) ([]sshNode, error
 	nodes := make([]sshNode, len(targets))
 	for i, target := range targets {
 		if !IsTarget(target) {
-			return nil, fmt.Errorf("%w: %s has no user: write it as root@%[2]s", console.ErrUsage, target)
+			return nil, fmt.Errorf("%w: %s has no user: write it as root@%[2]s, or with a user who may use sudo", console.ErrUsage, target)
 		}
 		var err error
 		if nodes[i], err = newSSHNode(target, dir, errs); err != nil {
@@ -90,6 +91,18 @@ func newSSHNodes(targets []string, dir string, errs io.Writer) ([]sshNode, error
 		}
 	}
 	return nodes, nil
+}
+
+// asRoot returns the node with commands that run as root. It prompts for the password of sudo if that needs one.
+func (n sshNode) asRoot(ctx context.Context, c *console.Console) (sshNode, error) {
+	if n.user == "root" {
+		return n, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	var err error
+	n.client, err = n.client.BecomeRoot(ctx, withoutReturns{n.err}, func() (string, error) { return c.ReadSudoPassword(ctx, n.target) })
+	return n, n.explain(ctx, err)
 }
 
 // run runs a shell script on the node and returns its standard output. args are $1 and so on. input

@@ -17,9 +17,14 @@ type Session struct {
 
 // Start starts a command line. The caller must call Wait.
 func (c Client) Start(ctx context.Context, line string, stderr io.Writer) (*Session, error) {
+	line, password := c.Sudo.apply(line, false)
 	cmd := c.command(ctx, nil, line)
 	cmd.Stderr = stderr
-	return start(ctx, cmd)
+	session, err := start(ctx, cmd)
+	if err == nil && password != "" {
+		_, _ = io.WriteString(session.Stdin, password) // if ssh has exited, Wait reports why
+	}
+	return session, err
 }
 
 func start(ctx context.Context, cmd *exec.Cmd) (*Session, error) {

@@ -3,6 +3,7 @@
 package ssh
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -28,6 +30,7 @@ type Client struct {
 	Destination string   // HOST or USER@HOST. ssh never takes it for an option
 	Socket      string   // path of the shared connection's socket; may contain tokens such as %C
 	Options     []string // further arguments of ssh
+	Sudo        *Sudo    // nil: commands run as the user of the login
 }
 
 // Command is a command line for the login shell of the other machine. Quote its words with package shell.
@@ -46,18 +49,22 @@ func (c Client) Args() []string {
 
 // Run runs a command and waits for it. The caller sets a timeout with ctx.
 //
-// The error is that of ctx, ErrLost, an *exec.ExitError with the command's exit code, or the reason why
+// The error is that of ctx, ErrLost, ErrNoSudo, an *exec.ExitError with the command's exit code, or the reason why
 // ssh could not be started.
 func (c Client) Run(ctx context.Context, command Command) error {
 	var flags []string
 	if command.Terminal {
 		flags = []string{"-t"}
 	}
-	cmd := c.command(ctx, flags, command.Line)
+	line, password := c.Sudo.apply(command.Line, command.Terminal)
+	cmd := c.command(ctx, flags, line)
 	cmd.Stdin = command.Stdin
+	if password != "" {
+		cmd.Stdin = io.MultiReader(strings.NewReader(password), cmp.Or[io.Reader](command.Stdin, strings.NewReader("")))
+	}
 	cmd.Stdout = command.Stdout
 	cmd.Stderr = command.Stderr
-	return classify(ctx, cmd.Run())
+	return c.Sudo.explain(classify(ctx, cmd.Run()))
 }
 
 // classify turns the result of the ssh process into one of the errors that Run describes.

@@ -75,6 +75,14 @@ func (c *Console) IsTerminal() bool {
 	return err == nil
 }
 
+// ReadSudoPassword prompts for the password with which a user on another machine uses sudo. It needs a terminal.
+func (c *Console) ReadSudoPassword(ctx context.Context, target string) (string, error) {
+	if !c.IsTerminal() {
+		return "", errors.New("run the command on a terminal, where it prompts for the password")
+	}
+	return c.ReadSecret(ctx, "Password for sudo of "+target+": ")
+}
+
 // ReadSecret reads one line. A terminal does not show the input.
 func (c *Console) ReadSecret(ctx context.Context, prompt string) (string, error) {
 	pki.Conceal()
