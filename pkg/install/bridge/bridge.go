@@ -16,6 +16,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/drive/firewall"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 )
 
@@ -31,7 +32,7 @@ type Plan struct {
 	Before, After [][]string
 	// Undo runs with the new files, Restore with the old ones.
 	Undo, Restore [][]string
-	// Addresses are those of the port. The bridge must have them afterwards.
+	// Addresses are the primary ones of the port.
 	Addresses []netip.Prefix
 	// Gateways are those of the default routes through the port.
 	Gateways []netip.Addr
@@ -88,6 +89,9 @@ func Make(ctx context.Context, host hostnet.Host, bridge string, port hostnet.In
 		return plan, byHand("NetworkManager configures %[1]s. Create a connection of the type bridge with `nmtui`, "+
 			"with %[1]s as its port and the same addresses", port.Name)
 	}
+	if err := plan.refuseOtherUsersOfPort(ctx); err != nil {
+		return plan, err
+	}
 	if out, err := ask(ctx, "ifquery", "--state", port.Name); err == nil && strings.HasPrefix(out, port.Name+"=") {
 		return plan.ifupdown("/etc/network/interfaces", stacked)
 	}
@@ -97,6 +101,30 @@ func Make(ctx context.Context, host hostnet.Host, bridge string, port hostnet.In
 		return plan.networkd(l, port.MAC)
 	}
 	return plan, byHand("neither ifupdown nor systemd-networkd configures %s", port.Name)
+}
+
+// refuseOtherUsersOfPort returns an error if something outside of the port's configuration depends on its name. The check after
+// the change could not notice a firewall that locks others out, or stops blocking them.
+func (p Plan) refuseOtherUsersOfPort(ctx context.Context) error {
+	rules, err := firewall.Host{}.RulesThatDiffer(ctx, p.Port, p.Bridge)
+	if err != nil {
+		return err
+	}
+	if len(rules) > 0 {
+		return byHand("the packets of %s would arrive on %s, and rules of the firewall or of policy routing treat the two differently, such as `%s`. "+
+			"Make each such rule apply to both names, also in its file, and repeat this command", p.Port, p.Bridge, rules[0])
+	}
+	items, err := readNetwork(ctx, p.Port)
+	if err != nil {
+		return err
+	}
+	for _, one := range items {
+		if one.Label != "" && one.Device == p.Port {
+			return byHand("the alias %s has %s, and would not move to the bridge. Configure that address on %s itself, and repeat this command",
+				one.Label, one.Text, p.Port)
+		}
+	}
+	return nil
 }
 
 // CheckName refuses what the kernel does not accept as the name of an interface.

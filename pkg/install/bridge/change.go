@@ -9,13 +9,11 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
 )
 
@@ -28,6 +26,8 @@ const (
 	// Limit is the timeout of the change including its check. A revert afterwards has the same timeout.
 	Limit     = 5 * time.Minute
 	pollEvery = time.Second
+	// settleTime races systemd-networkd, which configures an interface after its command has returned.
+	settleTime = 5 * time.Second
 )
 
 // ErrReverted means that the network did not work with the bridge, and that the old configuration was restored.
@@ -76,6 +76,15 @@ func (c Change) plan() (Plan, error) {
 	return p, err
 }
 
+// saveNetwork stores what has worked before the change.
+func (c Change) saveNetwork(items []item) error {
+	text, err := json.MarshalIndent(items, "", "  ")
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(filepath.Join(c.Dir, "network.json"), text, 0o600)
+}
+
 // Failure returns why a change was not made, or "" if it was.
 func (c Change) Failure() string {
 	if c.state() == kept {
@@ -107,11 +116,18 @@ func (c Change) Run(ctx context.Context) (err error) {
 		return fmt.Errorf("no other machine responds on %s, so keepone could not tell whether the bridge works: "+
 			"ping another node or the gateway, then repeat this", p.Port)
 	}
+	before, err := readNetwork(ctx, p.Port)
+	if err != nil {
+		return err
+	}
+	if err := c.saveNetwork(before); err != nil {
+		return err
+	}
 	if err := c.mark(begun); err != nil {
 		return err
 	}
 	if err = p.apply(ctx); err == nil {
-		err = p.await(ctx)
+		err = await(ctx, func(ctx context.Context) error { return p.works(ctx, before) })
 	}
 	if err == nil {
 		err = c.mark(kept)
@@ -151,7 +167,33 @@ func (c Change) Revert(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("undo the bridge %s: %w. The old files are in %s", p.Bridge, err, c.Dir)
 	}
-	return c.mark(reverted)
+	return errors.Join(c.restoreNetwork(ctx, p.Port), c.mark(reverted))
+}
+
+// restoreNetwork waits for the addresses and routes from before the change. It adds those that no configuration file contains.
+func (c Change) restoreNetwork(ctx context.Context, port string) error {
+	text, err := os.ReadFile(filepath.Join(c.Dir, "network.json"))
+	if errors.Is(err, fs.ErrNotExist) { // an older version has begun the change
+		return nil
+	}
+	var before []item
+	if err = errors.Join(err, json.Unmarshal(text, &before)); err != nil {
+		return fmt.Errorf("read the old addresses and routes: %w", err)
+	}
+	began := time.Now()
+	return await(ctx, func(ctx context.Context) error {
+		present, err := readNetwork(ctx, port)
+		lost := missing(before, present, port, port)
+		if err != nil || len(lost) == 0 {
+			return err
+		}
+		for _, one := range lost {
+			if len(one.Repair) > 0 && time.Since(began) > settleTime {
+				_ = runAll(ctx, [][]string{one.Repair}, true) // the next round shows whether it has worked
+			}
+		}
+		return fmt.Errorf("the old files are back, but %s", describe(lost))
+	})
 }
 
 // additions is the suffix of a drop-in folder of networkd.
@@ -190,55 +232,40 @@ func runAll(ctx context.Context, commands [][]string, all bool) error {
 	return errors.Join(errs...)
 }
 
-// await waits until the bridge works.
-func (p Plan) await(ctx context.Context) error {
+// await repeats a check until it passes, and otherwise returns its last error.
+func await(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	var last error
 	for {
-		err := p.works(ctx)
+		err := check(ctx)
 		if err == nil {
 			return nil
 		}
+		if last == nil || ctx.Err() == nil { // the error of a check that was cancelled says nothing
+			last = err
+		}
 		select {
 		case <-ctx.Done():
-			return err
+			return last
 		case <-time.After(pollEvery):
 		}
 	}
 }
 
-// works returns an error unless the bridge has the port's addresses and default routes, and a neighbour responds.
-func (p Plan) works(ctx context.Context) error {
-	host, err := hostnet.Read()
+// works returns an error unless the bridge has all that the port had, and a neighbour responds.
+func (p Plan) works(ctx context.Context, before []item) error {
+	present, err := readNetwork(ctx, p.Port, p.Bridge)
 	if err != nil {
 		return err
 	}
-	bridge := host.Named(p.Bridge)
-	if bridge == nil {
-		return fmt.Errorf("there is no bridge %s", p.Bridge)
-	}
-	for _, address := range p.Addresses {
-		if !has(bridge.Addresses, address) {
-			return fmt.Errorf("%s does not have the address %s", p.Bridge, address)
-		}
-	}
-	for _, gateway := range p.Gateways {
-		if !slices.Contains(host.Gateways, hostnet.Gateway{Interface: bridge.Index, Address: gateway}) {
-			return fmt.Errorf("the default route via %s is missing", gateway)
-		}
+	if lost := missing(before, present, p.Port, p.Bridge); len(lost) > 0 {
+		return fmt.Errorf("%s. If a script or a person has added that, move it into the configuration of %s first", describe(lost), p.Port)
 	}
 	if len(answering(ctx, p.Bridge, p.Neighbours)) == 0 {
 		return fmt.Errorf("%s does not respond on %s", joined(p.Neighbours), p.Bridge)
 	}
 	return nil
-}
-
-// has reports whether an interface has an address. For IPv6 the same network is enough, because an autoconfigured
-// address may differ on a bridge.
-func has(addresses []netip.Prefix, wanted netip.Prefix) bool {
-	return wanted.Addr().IsLinkLocalUnicast() || slices.ContainsFunc(addresses, func(is netip.Prefix) bool {
-		return is == wanted || (wanted.Addr().Is6() && is.Masked() == wanted.Masked())
-	})
 }
 
 // maxNeighbours is the number of neighbours that are checked. A busy network has hundreds.

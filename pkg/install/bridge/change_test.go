@@ -2,7 +2,6 @@ package bridge
 
 import (
 	"errors"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -77,17 +76,5 @@ func TestRunNeedsNeighbour(t *testing.T) {
 	}
 	if _, err := os.Stat(change.Dir + "/ran"); err == nil {
 		t.Error("it was begun")
-	}
-}
-
-func TestHas(t *testing.T) {
-	prefix := netip.MustParsePrefix
-	is := []netip.Prefix{prefix("10.0.0.1/24"), prefix("2001:db8::1/64")}
-	for text, want := range map[string]bool{
-		"10.0.0.1/24": true, "10.0.0.2/24": false, "10.0.0.1/32": false, "2001:db8::2/64": true, "2001:db8:1::1/64": false, "fe80::1/64": true,
-	} {
-		if got := has(is, prefix(text)); got != want {
-			t.Errorf("%s: %t", text, got)
-		}
 	}
 }

@@ -52,7 +52,7 @@ func planOn(ctx context.Context, host hostnet.Host, name, port string) (Plan, er
 func printPlan(c *console.Console, plan Plan) {
 	fmt.Fprint(c.Err, "\n"+plan.Diff()+"\n")
 	c.Notice("The addresses of %s move to the new bridge %s with %s. The network of this machine is interrupted for a few seconds. "+
-		"If no other machine responds after that, the change is undone.", plan.Port, plan.Bridge, plan.Tool)
+		"If an address or a route is missing after that, or no other machine responds, the change is undone.", plan.Port, plan.Bridge, plan.Tool)
 }
 
 // LocalChange is the change of this machine's network, while it is made and afterwards.

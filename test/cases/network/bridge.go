@@ -71,9 +71,9 @@ func bridgesCreated(ctx context.Context, t *lab.T) error {
 		if err := network.begin(ctx, n); err != nil {
 			return fmt.Errorf("configure %s: %w", network.tool, err)
 		}
-		steps := []func(context.Context, *lab.Node, ownNetwork) error{bridgeDeaf, bridgeKilled, bridgeCreated}
+		steps := []func(context.Context, *lab.Node, ownNetwork) error{bridgeBreaksOthers, bridgeDeaf, bridgeKilled, bridgeCreated}
 		if i > 0 { // the check is the same with each tool
-			steps = steps[1:]
+			steps = steps[2:]
 		}
 		for _, step := range steps {
 			if err := step(ctx, n, network); err != nil {
@@ -101,6 +101,36 @@ func (network ownNetwork) begin(ctx context.Context, n *lab.Node) error {
 		}
 		return err
 	})
+}
+
+// bridgeBreaksOthers adds things that name the port outside of its own configuration. Each of them must survive the command.
+func bridgeBreaksOthers(ctx context.Context, n *lab.Node, network ownNetwork) error {
+	const (
+		rule  = `add table inet own; add chain inet own in { type filter hook input priority 0; }; add rule inet own in iifname eth0 tcp dport 22 accept`
+		hook  = "/etc/network/if-up.d/own"
+		route = "198.51.100.0/24 via 10.77.0.253 dev eth0"
+	)
+	for _, c := range []struct{ add, says, remove string }{
+		{"nft '" + rule + "'", `such as ` + "`" + `iifname "eth0" tcp dport 22 accept`, "nft delete table inet own"},
+		{"ip address add 10.77.0.201/24 dev eth0 label eth0:1", "the alias eth0:1", "ip address delete 10.77.0.201/24 dev eth0"},
+		{ // the route comes from a script, and the address was added by hand
+			`printf '#!/bin/sh\n[ "$IFACE" != eth0 ] || ip route add ` + route + `\n' >` + hook + " && chmod +x " + hook +
+				" && ip route add " + route + " && ip address add 10.77.0.202/24 dev eth0",
+			"br0 lacks the address 10.77.0.202/24, and br0 lacks the route 198.51.100.0/24 via 10.77.0.253",
+			"rm " + hook + " && ip route delete " + route + " && ip address delete 10.77.0.202/24 dev eth0",
+		},
+	} {
+		if _, err := harness.Sh(ctx, n, c.add); err != nil {
+			return err
+		}
+		if err := undone(ctx, n, network, "! "+createBridge+" >/root/said 2>&1 && tr -s ' \\n' ' ' </root/said", c.says); err != nil {
+			return err
+		}
+		if _, err := harness.Sh(ctx, n, c.remove); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func bridgeDeaf(ctx context.Context, n *lab.Node, network ownNetwork) error {
