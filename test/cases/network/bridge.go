@@ -114,7 +114,7 @@ func bridgeBreaksOthers(ctx context.Context, n *lab.Node, network ownNetwork) er
 		{"nft '" + rule + "'", `such as ` + "`" + `iifname "eth0" tcp dport 22 accept`, "nft delete table inet own"},
 		{"ip address add 10.77.0.201/24 dev eth0 label eth0:1", "the alias eth0:1", "ip address delete 10.77.0.201/24 dev eth0"},
 		{ // the route comes from a script, and the address was added by hand
-			`printf '#!/bin/sh\n[ "$IFACE" != eth0 ] || ip route add ` + route + `\n' >` + hook + " && chmod +x " + hook +
+			`printf '#!/bin/sh\n[ "$IFACE" != eth0 ] || ip route add ` + route + `\nexit 0\n' >` + hook + " && chmod +x " + hook +
 				" && ip route add " + route + " && ip address add 10.77.0.202/24 dev eth0",
 			"br0 lacks the address 10.77.0.202/24, and br0 lacks the route 198.51.100.0/24 via 10.77.0.253",
 			"rm " + hook + " && ip route delete " + route + " && ip address delete 10.77.0.202/24 dev eth0",
