@@ -160,6 +160,20 @@ func (s *inventory) isDue(h *host, q *queries, maxAge time.Duration) bool {
 	return s.now.Sub(s.responseOf(h, q).askedAt) >= maxAge
 }
 
+// askAhead starts the queries that ask would, without waiting for them.
+func (r *Restarter) askAhead(s *inventory) {
+	for _, h := range s.hosts {
+		if !h.isUp() || !h.HasLibvirt() {
+			continue
+		}
+		q := r.queriesOf(queryKey{host: h.ID}, queryWait)
+		r.adoptEarlyQuery(q, routeTo(h, false), queryWait)
+		if s.isDue(h, q, queryAgain) {
+			r.startQuery(q, routeTo(h, false))
+		}
+	}
+}
+
 // ask finds out which VMs run on the hosts that are up. The hosts in needed are always queried, so that their response is
 // newer than OpenNebula's state of their VMs. With testLogins it also finds the nodes that respond to keepone but not to the
 // front-end, such as one whose sshd has not started yet.

@@ -137,6 +137,10 @@ func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory,
 		isDue := s.stopped.Due != 0 && s.stopped.has(vm.ID)
 		return isDue || slices.Contains(crashed, vm.ID) || slices.ContainsFunc(losses, func(l *loss) bool { return l.concerns(vm) })
 	}
+	// The details of many VMs take as long as the responses of many hosts, and the first start needs both.
+	if slices.ContainsFunc(losses, func(l *loss) bool { return l.isNewAndLarge() }) {
+		r.askAhead(s)
+	}
 	if err := r.readDetails(ctx, s, isConcerned); err != nil {
 		return nil, err
 	}
@@ -168,6 +172,12 @@ func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory,
 	}
 	r.ask(ctx, s, needed, anyMoves)
 	return r.planFor(state, s, losses), nil
+}
+
+// isNewAndLarge reports whether the host is off with more VMs than one report covers, none of which has been handled yet.
+func (l *loss) isNewAndLarge() bool {
+	isNew := l.isProven() && len(l.Pending)+len(l.Running)+len(l.Left) == 0
+	return isNew && l.host.isOff() && len(l.host.VMs) > reportedAhead
 }
 
 // addHostsOf adds the hosts that may run a VM according to its history.
