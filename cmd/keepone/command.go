@@ -69,7 +69,7 @@ func styleOf(c *console.Console, cmd *cobra.Command) terminal.Style {
 	style := c.Style()
 	all, err := cmd.Flags().GetBool("all")
 	canShorten := err == nil
-	wantsMore := all || cmd.Flags().Changed("lines")
+	wantsMore := all || cmd.Flags().Changed("lines") || cmd.Flags().Changed("since")
 	if canShorten && !wantsMore && c.PrintsToTerminal() {
 		style.Lines = terminal.Screen
 	}

@@ -21,21 +21,42 @@ func configCommand(c *console.Console) *cobra.Command {
 }
 
 func configCheckCommand(c *console.Console) *cobra.Command {
-	return &cobra.Command{
+	var isNodeFile, isAnswers bool
+	cmd := &cobra.Command{
 		Use: "check FILE", Short: "Validate a file, without contacting a cluster", Args: cobra.ExactArgs(1),
-		Example: "keepone config check cluster.toml",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			spec, err := untilInterrupted(cmd.Context(), func() (core.Spec, error) {
-				_, spec, err := install.CheckDocument(cmd.Context(), c, args[0])
-				return spec, err
-			})
-			if err != nil {
-				return err
-			}
-			c.Printf("%s is valid: cluster %s, %d nodes, %d services.\n", args[0], spec.Cluster, len(spec.Nodes), len(spec.Services))
-			return nil
-		},
+		Example: "keepone config check cluster.toml\nkeepone config check --node /etc/keepone/node.toml\nkeepone config check --answers answers.toml",
 	}
+	cmd.Flags().BoolVar(&isNodeFile, "node", false, "the file is a node file")
+	cmd.Flags().BoolVar(&isAnswers, "answers", false, "the file has answers for init, join or adopt")
+	cmd.MarkFlagsMutuallyExclusive("node", "answers")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		summary, err := untilInterrupted(cmd.Context(), func() (string, error) {
+			switch {
+			case isNodeFile:
+				node, err := install.CheckNodeFile(args[0])
+				return "node " + string(node.Name), err
+			case isAnswers:
+				keys, err := install.CheckAnswers(c, args[0])
+				return countOf(len(keys), "answer") + ". The command that uses them checks their values", err
+			}
+			_, spec, err := install.CheckDocument(cmd.Context(), c, args[0])
+			return fmt.Sprintf("cluster %s, %s, %s", spec.Cluster, countOf(len(spec.Nodes), "node"), countOf(len(spec.Services), "service")), err
+		})
+		if err != nil {
+			return err
+		}
+		c.Printf("%s is valid: %s.\n", args[0], summary)
+		return nil
+	}
+	return cmd
+}
+
+// countOf returns a number with a noun, such as "1 node" or "3 nodes".
+func countOf(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 var errReadInterrupted = errors.New("interrupted while reading the cluster document")

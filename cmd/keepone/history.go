@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +30,7 @@ func fetchHistory(ctx context.Context, c *console.Console, service string, limit
 }
 
 func historyCommand(c *console.Console) *cobra.Command {
-	var service string
+	var service, sinceText string
 	var limit int
 	var all, summary, incidents bool
 	cmd := reportCommand(c, &cobra.Command{
@@ -39,7 +40,7 @@ func historyCommand(c *console.Console) *cobra.Command {
 			"--incidents groups them by their cause, as the web page does.\n\n" +
 			"The default is the newest 40 events. On a terminal the list is shortened to one screen, unless you use -n or --all.",
 		Annotations: map[string]string{likelyFlag: "service"},
-		Example:     "keepone history\nkeepone history --incidents\nkeepone history --service one -n 100\nkeepone history --summary",
+		Example:     "keepone history\nkeepone history --incidents\nkeepone history --since 12h\nkeepone history --service one -n 100\nkeepone history --summary",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if limit < 0 {
 			return result{}, console.WrongUsage(fmt.Errorf("-n %d: the count can't be negative. --all shows every event", limit))
@@ -47,31 +48,42 @@ func historyCommand(c *console.Console) *cobra.Command {
 		if summary {
 			return availabilitySummary(cmd.Context(), c, service)
 		}
-		if all {
+		since, err := parseSince(sinceText, time.Now())
+		if err != nil {
+			return result{}, err
+		}
+		if all || (sinceText != "" && !cmd.Flags().Changed("lines")) {
 			limit = 0
 		}
 		if incidents {
-			return listIncidents(cmd.Context(), c, service, limit)
+			return listIncidents(cmd.Context(), c, service, since, limit)
 		}
-		h, err := fetchHistory(cmd.Context(), c, service, limit)
+		h, err := fetchHistory(cmd.Context(), c, service, 0)
+		h.Events = newestSince(h.Events, since, limit, func(e report.Event) time.Time {
+			at, _ := time.Parse(time.RFC3339, e.At) // an event without a time counts as old
+			return at
+		})
 		return result{value: h, text: func(w io.Writer, s terminal.Style) error { return report.HistoryText(w, h, s) }}, err
 	})
 	cmd.Flags().StringVar(&service, "service", "", "only show the events of this `service`")
 	cmd.Flags().IntVarP(&limit, "lines", "n", defaultHistoryEvents, "`number` of events to show")
+	cmd.Flags().StringVar(&sinceText, "since", "", "only show the events since an age or a `time` in UTC, such as 12h or 2027-01-04")
 	cmd.Flags().BoolVar(&all, "all", false, "show all stored events")
 	cmd.Flags().BoolVar(&summary, "summary", false, "show the availability of each service over 30 days instead")
 	cmd.Flags().BoolVar(&incidents, "incidents", false, "show one entry for each incident, with what was down and for how long")
 	cmd.MarkFlagsMutuallyExclusive("summary", "incidents")
+	cmd.MarkFlagsMutuallyExclusive("summary", "since")
 	return cmd
 }
 
 // listIncidents returns the result of `keepone history --incidents`.
-func listIncidents(ctx context.Context, c *console.Console, service string, limit int) (result, error) {
+func listIncidents(ctx context.Context, c *console.Console, service string, since time.Time, limit int) (result, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
 		return result{}, err
 	}
-	list := notify.NewIncidentList(snapshot, report.NewStatus(snapshot, c.Views), core.ServiceName(service), limit)
+	list := notify.NewIncidentList(snapshot, report.NewStatus(snapshot, c.Views), core.ServiceName(service), 0)
+	list.Incidents = newestSince(list.Incidents, since, limit, func(one notify.Incident) time.Time { return one.Began })
 	return result{value: list, text: func(w io.Writer, style terminal.Style) error { return notify.IncidentsText(w, list, style) }}, nil
 }
 

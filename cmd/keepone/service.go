@@ -35,6 +35,8 @@ func serviceCommand(c *console.Console) *cobra.Command {
 			Long:    "Shuts the container down and starts it again. The front-end is unavailable in between. VMs keep running.",
 			Example: "keepone service restart one",
 		}),
+		serviceShellCommand(c),
+		serviceLogsCommand(c),
 		serviceRehearseCommand(c),
 		serviceUpgradeCommand(c),
 	)

@@ -77,7 +77,7 @@ const (
 var applets = []string{
 	"bin/sh", "bin/ls", "bin/cat", "bin/ip", "bin/ps", "bin/hostname", "bin/sleep", "bin/echo", "bin/kill", "bin/ping",
 	"bin/mount", "bin/umount", "bin/touch", "bin/rm", "bin/dd", "bin/true", "bin/false", "sbin/halt", "sbin/poweroff", "sbin/reboot",
-	"bin/stat", "bin/sha256sum", "bin/mktemp", "bin/ln", "bin/mv", "bin/chmod", "bin/mkdir", "bin/rmdir",
+	"bin/tail", "bin/stat", "bin/sha256sum", "bin/mktemp", "bin/ln", "bin/mv", "bin/chmod", "bin/mkdir", "bin/rmdir",
 }
 
 // Tarball writes a container directory as a tar file: config and rootfs/.

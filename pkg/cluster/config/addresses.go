@@ -4,72 +4,184 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// addressUse is what the document uses an address for.
-type addressUse struct {
-	what string // such as "an address of node n1"
-	line int
+// This file lists all IP addresses of a document, and compares each with the others and with the services' networks.
+
+// addressRole is what an address is used for.
+type addressRole int
+
+const (
+	ofService addressRole = iota
+	ofLink
+	ofHost
+	ofGateway
+	ofBMC
+	ofDevice
+	ofUPS
+)
+
+// conflicts contains the roles whose addresses a role must not have. Other pairs can work: a node may be the router or have the
+// UPS, and a fence device may be the hypervisor of a node. checkUnique and checkDevices compare equal roles.
+var conflicts = map[addressRole][]addressRole{
+	ofHost:   {ofService, ofLink, ofHost},
+	ofBMC:    {ofService, ofLink, ofHost, ofGateway}, // I3: whatever responds there is not the BMC of this machine
+	ofDevice: {ofService},
+	ofUPS:    {ofService},
 }
 
-func (u addressUse) String() string { return fmt.Sprintf("%s (line %d)", u.what, u.line) }
+// addressUse is one address of a document.
+type addressUse struct {
+	addr    netip.Addr // canonical
+	written string
+	role    addressRole
+	owner   string // such as "node n1"
+	key     string // for messages
+	where   position
+	// hasPort lets a device share its address. A simulated BMC may be a process on a node, and some old boards share an
+	// address with their BMC.
+	hasPort bool
+}
 
-func (u addressUse) withoutLines() any { return u.what }
+func (u addressUse) String() string {
+	return fmt.Sprintf("%s (line %d)", u.withoutLines(), u.where.line)
+}
 
-// addressUses maps the canonical form of each address to its first use.
-type addressUses map[netip.Addr]addressUse
+func (u addressUse) withoutLines() any {
+	switch u.role {
+	case ofLink:
+		return "an address of " + u.owner
+	case ofGateway:
+		return "the gateway of " + u.owner
+	}
+	return "the address of " + u.owner
+}
 
 func canonicalAddr(addr netip.Addr) netip.Addr { return addr.Unmap().WithZone("") }
 
-func (u addressUses) add(addr netip.Addr, where position, format string, args ...any) {
-	addr = canonicalAddr(addr)
-	_, known := u[addr]
-	if addr.IsValid() && !known {
-		u[addr] = addressUse{fmt.Sprintf(format, args...), where.line}
-	}
-}
-
-// checkAddresses reports addresses that can't work, and addresses that are used for two different
-// purposes. checkUnique finds two nodes or services with the same address.
-func checkAddresses(r *reader, doc document) {
-	used := addressUses{}
-	for _, service := range doc.services {
-		at := service.at.table("network")
-		checkServiceAddresses(r, service, at)
-		for _, prefix := range service.Network.Addresses {
-			used.add(prefix.Addr(), at.position("addresses"), "the address of service %s", service.Name)
+// addressesOf returns the addresses of a document in the order of their roles. It leaves out names.
+func addressesOf(doc document) []addressUse {
+	var all []addressUse
+	add := func(role addressRole, owner, host string, at section, key string, hasPort bool) {
+		if addr, err := netip.ParseAddr(host); err == nil {
+			all = append(all, addressUse{canonicalAddr(addr), host, role, owner, at.fullKey(key), at.position(key), hasPort})
 		}
+	}
+	for _, service := range doc.services {
+		at, owner := service.at.table("network"), "service "+string(service.Name)
+		for _, prefix := range service.Network.Addresses {
+			add(ofService, owner, prefix.Addr().String(), at, "addresses", false)
+		}
+		add(ofGateway, owner, service.Network.Gateway.String(), at, "gateway", false)
 	}
 	for _, node := range doc.nodes {
 		for _, link := range node.Links {
-			used.add(link, node.at.position("links"), "an address of node %s", node.Name)
+			add(ofLink, "node "+string(node.Name), link.String(), node.at, "links", false)
 		}
 	}
 	for _, host := range doc.hosts {
-		addr, err := netip.ParseAddr(host.HostName)
-		if err != nil {
+		add(ofHost, "host "+string(host.Name), host.HostName, host.at, "host_name", false)
+	}
+	for _, machine := range machinesOf(doc) {
+		if machine.bmc.Address != "" {
+			_, _, noPort := net.SplitHostPort(machine.bmc.Address)
+			host, _ := splitBMC(machine.bmc.Address)
+			add(ofBMC, machine.name, host, machine.at.table("bmc"), "address", noPort == nil)
+		}
+		for _, device := range machine.bmc.Devices {
+			host, port := core.AgentOptions(device.Options).Address()
+			add(ofDevice, machine.name, host, machine.at, "fence", port != "")
+		}
+	}
+	for i, at := range doc.power.upses {
+		host, _, _ := net.SplitHostPort(doc.power.UPSes[i].Address) // checkUPS reports an address without a host
+		add(ofUPS, "a UPS", host, at, "address", true)
+	}
+	slices.SortStableFunc(all, func(a, b addressUse) int { return int(a.role - b.role) })
+	return all
+}
+
+// checkAddresses reports addresses that can't work, and addresses that are used for two different purposes.
+func checkAddresses(r *reader, doc document) {
+	all := addressesOf(doc)
+	for i, use := range all {
+		if why := use.flaw(doc); why != "" {
+			r.add(use.where, "%s is %s, %s", use.key, use.written, why)
 			continue
 		}
-		if other, taken := used[canonicalAddr(addr)]; taken {
-			r.add(host.at.position("host_name"), "%s is %s, which is %s: use OpenNebula's name for host %s",
-				host.at.fullKey("host_name"), host.HostName, other, host.Name)
+		at := slices.IndexFunc(all[:i], func(other addressUse) bool {
+			mayShare := use.hasPort && other.role != ofService
+			return other.addr == use.addr && slices.Contains(conflicts[use.role], other.role) && !mayShare
+		})
+		if at >= 0 {
+			use.reportConflict(r, all[at])
 		}
-		used.add(addr, host.at.position("host_name"), "the address of host %s", host.Name)
 	}
 	for _, service := range doc.services {
-		used.add(service.Network.Gateway, service.at.table("network").position("gateway"), "the gateway of service %s", service.Name)
+		checkServiceAddresses(r, service, service.at.table("network"))
 	}
-	for _, node := range doc.nodes {
-		if node.BMC != nil {
-			checkBMCAddress(node.at.table("bmc"), *node.BMC, used)
+	checkUPSHosts(doc)
+}
+
+// flaw returns why an address can't work whatever the other ones are, or "".
+func (u addressUse) flaw(doc document) string {
+	// A simulated cluster has its links on loopback.
+	mayBeLocal := u.hasPort || u.role == ofLink
+	switch {
+	case u.addr.IsUnspecified(), u.addr.IsMulticast(), u.addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
+		return "which is not a unicast address"
+	case u.addr.IsLoopback() && !mayBeLocal && u.role == ofBMC:
+		return "which is a different machine on each node" + u.adviceForBMC()
+	case u.addr.IsLoopback() && !mayBeLocal:
+		return "which is a different machine on each node: use an address that other machines reach"
+	case u.role == ofService, u.role == ofGateway: // checkServiceAddresses has the advice for those
+		return ""
+	}
+	for _, service := range doc.services {
+		for _, prefix := range service.Network.Addresses {
+			broadcast := Broadcast(prefix)
+			if u.addr == broadcast || (broadcast.IsValid() && u.addr == prefix.Masked().Addr()) {
+				return fmt.Sprintf("which no machine can have in %s, the network of service %s: correct the address, or that prefix length",
+					prefix.Masked(), service.Name)
+			}
 		}
 	}
-	for _, host := range doc.hosts {
-		checkBMCAddress(host.at.table("bmc"), *host.BMC, used)
+	return ""
+}
+
+func (u addressUse) adviceForBMC() string {
+	const advice = ": a BMC needs its own address"
+	if u.hasPort {
+		return advice
 	}
-	checkUPSAddresses(doc)
+	return fmt.Sprintf("%s. If this one is correct, add the port: %q", advice, net.JoinHostPort(u.written, bmcPort))
+}
+
+func (u addressUse) reportConflict(r *reader, other addressUse) {
+	switch u.role {
+	case ofHost:
+		r.add(u.where, "%s is %s, which is %s: use OpenNebula's name for %s", u.key, u.written, other, u.owner)
+	case ofBMC:
+		r.add(u.where, "%s is %s, which is %s%s", u.key, u.written, other, u.adviceForBMC())
+	case ofDevice:
+		r.add(u.where, "a fence device of %s is at %s, which is %s: it must respond while that service is down", u.owner, u.written, other)
+	default:
+		r.add(u.where, "%s is %s, %s. A cluster shutdown stops that service: run upsd on a machine that stays on", u.key, u.written, other.withoutLines())
+	}
+}
+
+// checkUPSHosts reports a mistyped IPv4 address, which would count as a name.
+func checkUPSHosts(doc document) {
+	for i, at := range doc.power.upses {
+		host, _, _ := net.SplitHostPort(doc.power.UPSes[i].Address)
+		if _, err := netip.ParseAddr(host); err != nil && host != "" && strings.Trim(host, "0123456789.") == "" {
+			at.problem("address", fmt.Sprintf("%s is %s, which is not an IPv4 address: that has four numbers from 0 to 255", at.fullKey("address"), host))
+		}
+	}
 }
 
 // checkServiceAddresses reports an address that is invalid for a container or for a gateway.
@@ -109,28 +221,4 @@ func Broadcast(network netip.Prefix) netip.Addr {
 		last[bit/8] |= 0x80 >> (bit % 8)
 	}
 	return netip.AddrFrom4(last)
-}
-
-// checkBMCAddress reports a BMC with the address of something else (I3: whatever responds there is not the
-// BMC of this machine). An address with a port is accepted: a simulated BMC may be a process on a node,
-// and some old boards share an address with their BMC.
-func checkBMCAddress(at section, bmc core.BMCSpec, used addressUses) {
-	if _, _, err := net.SplitHostPort(bmc.Address); err == nil {
-		return
-	}
-	addr, err := netip.ParseAddr(bmc.Address)
-	if err != nil {
-		return // a name
-	}
-	other, taken := used[canonicalAddr(addr)]
-	key, withPort := at.fullKey("address"), net.JoinHostPort(bmc.Address, bmcPort)
-	const needsOwnAddress = "%s is %s, which is %s: a BMC needs its own address. If this one is correct, add the port: %q"
-	switch {
-	case addr.IsUnspecified(), addr.IsMulticast(), addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		at.problem("address", fmt.Sprintf("%s is %s, which is not a unicast address", key, addr))
-	case addr.IsLoopback():
-		at.r.add(at.position("address"), needsOwnAddress, key, bmc.Address, "a different machine on each node", withPort)
-	case taken:
-		at.r.add(at.position("address"), needsOwnAddress, key, bmc.Address, other, withPort)
-	}
 }

@@ -40,6 +40,17 @@ func isTooDeep(node *unstable.Node, depth int) bool {
 	return false
 }
 
+// CheckSyntax returns a Problems if a text is not TOML, or exceeds the limits of all files of keepone.
+func CheckSyntax(file, text string) error {
+	if err := checkItemCount(file, text); err != nil {
+		return err
+	}
+	if r := newReader(file, text); r.unparsable {
+		return r.problems.err()
+	}
+	return nil
+}
+
 // checkItemCount returns a Problems if text has more than maxItems. It leaves syntax errors to the reader.
 func checkItemCount(file, text string) error {
 	var parser unstable.Parser
@@ -48,7 +59,7 @@ func checkItemCount(file, text string) error {
 	for parser.NextExpression() {
 		items += countItems(parser.Expression())
 		if items > maxItems {
-			return Problems{{File: file, Message: fmt.Sprintf("the document is too large: it has more than %d keys, tables and list elements", maxItems)}}
+			return Problems{{File: file, Message: fmt.Sprintf("the file is too large: it has more than %d keys, tables and list elements", maxItems)}}
 		}
 	}
 	return nil

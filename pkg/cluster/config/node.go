@@ -123,6 +123,9 @@ func volumesIn(dataDir string) string { return filepath.Join(dataDir, "volumes")
 
 // ParseNode parses a node file. file is the name that problems show.
 func ParseNode(text, file string) (NodeFile, error) {
+	if err := checkItemCount(file, text); err != nil {
+		return NodeFile{}, err
+	}
 	r := newReader(file, text)
 	if err := r.problems.err(); err != nil && r.unparsable {
 		return NodeFile{}, err

@@ -231,7 +231,7 @@ func TestParseReportsAllProblems(t *testing.T) {
 			"bmc-off without a BMC", strings.Replace(goodDocument(t), "[timing]", "[fencing]\nproofs = [\"bmc-off\"]\n[timing]", 1) + node("c", "10.0.0.9"),
 			"c.toml:27:3: service front needs the proof bmc-off, but node c has no [node.bmc]",
 		},
-		{"huge", strings.Repeat("#", maxText+1), "c.toml: the file has 1048577 bytes: the limit is 1048576"},
+		{"huge", strings.Repeat("#", maxText+1), "c.toml: the file is too large: the limit is 1048576 bytes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Parse(c.text, Options{File: "c.toml"})

@@ -67,7 +67,7 @@ func newReader(file, text string, lists ...string) *reader {
 	r := &reader{file: file, text: text, lists: lists, root: newTable(position{1, 1})}
 	if len(text) > maxText {
 		r.unparsable = true
-		r.add(position{}, "the file has %d bytes: the limit is %d", len(text), maxText)
+		r.add(position{}, "the file is too large: the limit is %d bytes", maxText)
 		return r
 	}
 	data := []byte(text)

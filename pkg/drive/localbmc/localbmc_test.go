@@ -101,13 +101,13 @@ func TestSetUser(t *testing.T) {
 		err     string
 	}{
 		"new": {users: recorded(t, "users.txt"), want: []string{
-			"user set name 4 keepone", "exec", "user priv 4 3 1", "channel setaccess 1 4 callin=off ipmi=on link=off privilege=3", "user enable 4",
+			"user set name 4 keepone", "exec", "user priv 4 3 1", "channel setaccess 1 4 callin=on ipmi=on link=off privilege=3", "user enable 4",
 		}},
 		"known": {users: "1,,true,false,false,NO ACCESS\n2,admin,true,false,true,ADMINISTRATOR\n5,keepone,true,false,true,OPERATOR\n", want: []string{
-			"exec", "user priv 5 3 1", "channel setaccess 1 5 callin=off ipmi=on link=off privilege=3", "user enable 5",
+			"exec", "user priv 5 3 1", "channel setaccess 1 5 callin=on ipmi=on link=off privilege=3", "user enable 5",
 		}},
 		"picky board": {users: recorded(t, "users.txt"), refuses: []string{"channel setaccess 1 4 callin"}, want: []string{
-			"user set name 4 keepone", "exec", "user priv 4 3 1", "channel setaccess 1 4 callin=off ipmi=on link=off privilege=3",
+			"user set name 4 keepone", "exec", "user priv 4 3 1", "channel setaccess 1 4 callin=on ipmi=on link=off privilege=3",
 			"channel setaccess 1 4 ipmi=on privilege=3", "user enable 4",
 		}},
 		"full":          {users: "1,,true,false,false,NO ACCESS\n2,,true,false,false,NO ACCESS\n3,bob,true,false,true,USER\n", err: "no free user among its 3"},

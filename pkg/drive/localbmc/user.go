@@ -52,9 +52,9 @@ func (b BMC) SetUser(ctx context.Context, port Port, name, password string) erro
 	if err := b.setPassword(ctx, number, password); err != nil {
 		return fmt.Errorf("set password of the BMC's user %s: %w", name, err)
 	}
-	// Boards differ in which of these they accept. Each sets the privilege.
+	// Boards differ in which of these they accept. Each sets the privilege. callin=off would restrict the user to callbacks.
 	_, levelErr := b.tool(ctx, "user", "priv", number, operator, channel)
-	_, accessErr := b.tool(ctx, "channel", "setaccess", channel, number, "callin=off", "ipmi=on", "link=off", "privilege="+operator)
+	_, accessErr := b.tool(ctx, "channel", "setaccess", channel, number, "callin=on", "ipmi=on", "link=off", "privilege="+operator)
 	if accessErr != nil {
 		_, accessErr = b.tool(ctx, "channel", "setaccess", channel, number, "ipmi=on", "privilege="+operator)
 	}

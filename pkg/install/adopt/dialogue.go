@@ -114,9 +114,12 @@ func chooseService(ctx context.Context, c *console.Console, name string) (core.S
 	return *spec, snapshot.State.Services[spec.Name], nil
 }
 
+// AnswerKeys returns the keys of an answers file for an adoption.
+func AnswerKeys() []string { return []string{"old", "size", "switch"} }
+
 // beginAdoption inspects the old machine, and copies it unless only a check was requested.
 func beginAdoption(ctx context.Context, c *console.Console, a *Adoption, spec core.ServiceSpec, o Options) error {
-	answers, err := dialogue.New(c, o.Answers, []string{"old", "size", "switch"})
+	answers, err := dialogue.New(c, o.Answers, AnswerKeys())
 	if err != nil {
 		return err
 	}

@@ -61,6 +61,11 @@ func New(c *console.Console, path string, known []string) (*Answers, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read answers: %w", err)
 	}
+	if strings.TrimSpace(text) != "" { // an empty file accepts all proposals
+		if err := config.CheckSyntax(path, text); err != nil {
+			return nil, console.AsInvalidDocument(err)
+		}
+	}
 	if a.Given, err = parseAnswers(text); err != nil {
 		return nil, fmt.Errorf("read answers %s: %w", path, err)
 	}

@@ -51,7 +51,7 @@ func firstEvening(ctx context.Context, l *lab.Lab) error {
 	if err := errors.Join(harness.Boot(ctx, n), c.CreateVolume(ctx), c.AwaitRunning(ctx, harness.FormLimit)); err != nil {
 		return err
 	}
-	if err := c.Says(ctx, n, []string{"config", "check", harness.ClusterFile}, "is valid: cluster evening, 1 nodes, 1 services"); err != nil {
+	if err := c.Says(ctx, n, []string{"config", "check", harness.ClusterFile}, "is valid: cluster evening, 1 node, 1 service."); err != nil {
 		return err
 	}
 	return anotherEvening(ctx, c, n, strings.TrimSpace(key))

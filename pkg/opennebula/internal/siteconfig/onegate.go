@@ -35,6 +35,8 @@ type gateServer struct {
 	key  string     // of the listen address, for messages
 	bind *yaml.Node // nil if it is not set
 	port string
+	// isUnconverted means that the file lacks what this version reads, as after an upgrade without onecfg.
+	isUnconverted bool
 }
 
 func (s *Site) readGateServer(ctx context.Context) (gateServer, error) {
@@ -51,9 +53,10 @@ func (s *Site) readGateServer(ctx context.Context) (gateServer, error) {
 		return gateServer{}, err
 	}
 	if hasServerSection(version) {
-		return gateServer{text, ":bind under :server", lookUp(root, ":server", ":bind"), scalar(lookUp(root, ":server", ":port"))}, nil
+		port := scalar(lookUp(root, ":server", ":port"))
+		return gateServer{text: text, key: ":bind under :server", bind: lookUp(root, ":server", ":bind"), port: port, isUnconverted: port == ""}, nil
 	}
-	return gateServer{text, ":host", lookUp(root, ":host"), scalar(lookUp(root, ":port"))}, nil
+	return gateServer{text: text, key: ":host", bind: lookUp(root, ":host"), port: scalar(lookUp(root, ":port"))}, nil
 }
 
 // hasServerSection reports whether OneGate reads its address from the section :server. It does since 7.3, the beta of 7.4.
@@ -79,6 +82,10 @@ func (s *Site) checkOneGate(ctx context.Context) []finding {
 	server, err := s.readGateServer(ctx)
 	if err != nil {
 		return []finding{unreadable("onegate", err)}
+	}
+	if server.isUnconverted {
+		return []finding{bad(whatListen, "%s has no :port under :server, so OneGate listens on port 4567, where no VM expects it. "+
+			"After an upgrade of OpenNebula, run `onecfg upgrade` in the container. Otherwise set :bind and :port there", gateConf)}
 	}
 	server.port = cmp.Or(server.port, gateDefaultPort)
 	endpoint, isDirect := s.checkEndpoint(ctx, conf, text, server.port)

@@ -234,6 +234,9 @@ var kept = map[string]struct {
 	"a failed unit":                  {unitIs("opennebula-flow.service", "failed", "enabled"), "BAD unit opennebula-flow.service"},
 	"a stopped unit":                 {unitIs("opennebula-flow.service", "inactive", "enabled"), "note unit opennebula-flow.service"},
 	"a unit that oned starts":        {unitIs("opennebula-hem.service", "active", "disabled"), ""},
+	"OneGate's file is from before 7.4": {
+		both(file(gateConf, ":host: 0.0.0.0\n:port: 5030\n"), func(c *cloud) { c.version = "7.4.0" }), "BAD onegate address",
+	},
 	"no hook server":                 {unitIs("opennebula-hem.service", "failed", "disabled"), "BAD unit opennebula-hem.service"},
 	"OneGate is not used":            {both(unitIs(gateUnit, "inactive", "disabled"), file(gateConf, ":host: 127.0.0.1\n"), override("ONEGATE_ENDPOINT =")), ""},
 	"OneGate behind a reverse proxy": {both(file(gateConf, ":host: 127.0.0.1\n"), override(`ONEGATE_ENDPOINT = "https://10.0.0.10"`)), "note onegate endpoint, note onegate address"},
@@ -296,8 +299,8 @@ func TestSettingsThatAreCorrected(t *testing.T) {
 			gateConf, "# :host: 127.0.0.1\r\n:host: '0.0.0.0' # mine\r\n",
 		},
 		"OneGate 7.4": {
-			both(file(gateConf, ":host: 0.0.0.0\n:server:\n  :bind: 127.0.0.1\n"), func(c *cloud) { c.version = "7.4.0" }), "BAD onegate address", "",
-			gateConf, ":host: 0.0.0.0\n:server:\n  :bind: 0.0.0.0\n",
+			both(file(gateConf, ":host: 0.0.0.0\n:server:\n  :port: 5030\n  :bind: 127.0.0.1\n"), func(c *cloud) { c.version = "7.4.0" }), "BAD onegate address", "",
+			gateConf, ":host: 0.0.0.0\n:server:\n  :port: 5030\n  :bind: 0.0.0.0\n",
 		},
 		"units that were only started": {
 			change: both(unitIs(gateUnit, "active", "enabled-runtime"), unitIs("mariadb.service", "active", "disabled")),
