@@ -47,7 +47,8 @@ func (s *nfsCloud) form(ctx context.Context) error {
 		func() error { return machines.FormWith(ctx, s.Cluster) },
 		func() error { return errors.Join(s.AddGuestPool(ctx), s.AddGuestDisk(ctx, 0)) },
 		func() error {
-			return s.SetCaps(ctx, lab.CephUser, "mon", `profile rbd, allow command "osd down"`, "osd", "profile rbd pool=rbd, profile rbd-read-only pool="+lab.GuestPool)
+			const monCaps = `profile rbd, allow command "osd down", allow command "osd blocklist" with blocklistop=rm`
+			return s.SetCaps(ctx, lab.CephUser, "mon", monCaps, "osd", "profile rbd pool=rbd, profile rbd-read-only pool="+lab.GuestPool)
 		},
 		func() error { return s.export(ctx) },
 		func() error {
