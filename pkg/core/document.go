@@ -12,6 +12,9 @@ type Configure struct {
 	Expect   uint64 // version of the document that was edited
 	Document Document
 	Spec     Spec
+	// By and Changes are for the history, from levelPatience on. By is as in Request.By, and Changes contains no secrets.
+	By      string `json:",omitempty"`
+	Changes string `json:",omitempty"`
 }
 
 // Kind implements Command.
@@ -55,8 +58,20 @@ func (c Configure) apply(n *nextState) error {
 		return c.Spec.Service(name) == nil && svc.Epoch == 0
 	})
 	n.matchTablesToDocument()
-	n.addEvent(Event{Kind: EventConfig, Reason: fmt.Sprintf("cluster document version %d", n.Document.Version)})
+	n.addEvent(Event{Kind: EventConfig, Reason: c.reason(n.Document.Version)})
 	return nil
+}
+
+// reason returns who has changed what.
+func (c Configure) reason(version uint64) string {
+	text := fmt.Sprintf("cluster document version %d", version)
+	if c.By != "" {
+		text += ", by " + c.By
+	}
+	if c.Changes != "" {
+		text += ": " + c.Changes
+	}
+	return Truncate(text, MaxText)
 }
 
 // documentDelay is how long a member may take to report a new document before that is shown as a

@@ -106,6 +106,11 @@ func ForLevel(c Command, level int) Command {
 	case Release:
 		c.Facts = adjust(c.Facts)
 		return c
+	case Configure:
+		if level < levelPatience { // older members would write another event
+			c.By, c.Changes = "", ""
+		}
+		return c
 	case SetRow:
 		if c.EventKind != "" || c.Facts != nil {
 			c.Facts = adjust(c.Facts)

@@ -21,6 +21,13 @@ var (
 	ErrNoAccess = errors.New("only root may use keeponed's socket; members of group keepone have read-only access: try sudo, or join the group")
 )
 
+type sudoUserKey struct{}
+
+// WithSudoUser returns a context whose requests the history attributes to a user, if root sends them. name may be empty.
+func WithSudoUser(ctx context.Context, name string) context.Context {
+	return context.WithValue(ctx, sudoUserKey{}, name)
+}
+
 // CallLocal sends a request to the daemon behind the socket at path. It passes every line of the response but the
 // last to onEvent, and decodes the last one into resp. Both may be nil. The only timeout is that of ctx, and the
 // operation continues in the daemon when ctx is done. Errors are ErrNoDaemon, ErrNoAccess, or an *Error with the
@@ -30,7 +37,8 @@ func CallLocal(ctx context.Context, path, method string, req any, onEvent func(j
 	if err != nil {
 		return fmt.Errorf("call keeponed: encode: %w", err)
 	}
-	text, err := json.Marshal(localRequest{Method: method, Body: body})
+	sudoUser, _ := ctx.Value(sudoUserKey{}).(string)
+	text, err := json.Marshal(localRequest{Method: method, Body: body, SudoUser: sudoUser})
 	if err != nil {
 		return fmt.Errorf("call keeponed: encode: %w", err)
 	}

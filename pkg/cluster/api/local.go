@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"sync"
 	"syscall"
@@ -50,10 +51,18 @@ type Caller struct {
 	PID      int
 	UID, GID uint32
 	Access   Access
+
+	sudoUser string // as the client says
 }
 
-// Name returns the caller's name for the history.
+// userName matches the names that the history accepts from a client.
+var userName = regexp.MustCompile(`^[\pL\pN_.@\\$-]{1,64}$`)
+
+// Name returns the caller's name for the history. For root it is that of the user behind sudo, which only root can claim.
 func (c Caller) Name() string {
+	if c.UID == 0 && userName.MatchString(c.sudoUser) {
+		return c.sudoUser
+	}
 	if u, err := user.LookupId(strconv.FormatUint(uint64(c.UID), 10)); err == nil {
 		return u.Username
 	}
@@ -91,6 +100,8 @@ type line struct {
 type localRequest struct {
 	Method string          `json:"method"`
 	Body   json.RawMessage `json:"body,omitempty"`
+	// SudoUser is the user who has become root to send the request. Older daemons ignore it.
+	SudoUser string `json:"sudoUser,omitempty"`
 }
 
 // Local serves the daemon's socket: one request per connection, in JSON lines.
@@ -267,6 +278,7 @@ func (s *Local) run(ctx context.Context, conn *net.UnixConn, text []byte, send f
 		return nil, err
 	}
 	caller.Access = s.access(caller.UID)
+	caller.sudoUser = req.SudoUser
 	if caller.Access < m.need {
 		return nil, Refuse("%s is not permitted to do this: only root may change the cluster; members of group %s have read-only access", caller.Name(), Group)
 	}

@@ -27,6 +27,7 @@ type localDaemon struct{ c *Console }
 
 func (s localDaemon) Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), response any) error {
 	node, _ := s.c.NodeSettingsOrDefaults() // a running keeponed responds even if its node file has since been damaged
+	ctx = api.WithSudoUser(ctx, os.Getenv("SUDO_USER"))
 	err := api.CallLocal(ctx, api.Socket(node.RunDir), method, request, onLine, response)
 	if errors.Is(err, api.ErrNoDaemon) && InNoCluster(node) {
 		return noClusterError{}

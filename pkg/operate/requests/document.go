@@ -47,7 +47,7 @@ func (s *Server) checkDocument(ctx context.Context, _ Caller, ask op.Config, _ f
 }
 
 // applyDocument replaces the cluster document.
-func (s *Server) applyDocument(ctx context.Context, _ Caller, ask op.Config, _ func(any) error) (op.Changes, error) {
+func (s *Server) applyDocument(ctx context.Context, c Caller, ask op.Config, _ func(any) error) (op.Changes, error) {
 	if err := s.checkWithFeatures(ctx, ask); err != nil {
 		return op.Changes{}, err
 	}
@@ -58,6 +58,7 @@ func (s *Server) applyDocument(ctx context.Context, _ Caller, ask op.Config, _ f
 	if d.problems != "" {
 		return op.Changes{}, api.Refuse("%s", d.problems)
 	}
+	d.command.By = fmt.Sprintf("%s on %s", c.Name, s.Node)
 	if err := s.Commit(ctx, d.command); err != nil {
 		return op.Changes{}, err
 	}
@@ -117,13 +118,15 @@ func compare(state core.State, spec core.Spec, text string, expect uint64) newDo
 	}
 	d := newDocument{command: core.Configure{Expect: expect, Document: core.Document{Text: text, Digest: config.Digest(text)}, Spec: spec}}
 	d.changes.Version = state.Document.Version
-	var problems []string
+	var problems, texts []string
 	for _, c := range config.Diff(state.Spec, spec) {
+		texts = append(texts, c.Text)
 		d.changes.Lines = append(d.changes.Lines, c.String())
 		if problem := changeProblem(state, c); problem != "" {
 			problems = append(problems, c.Text+": "+problem)
 		}
 	}
+	d.command.Changes = core.Truncate(strings.Join(texts, "; "), core.MaxText)
 	if len(problems) > 0 && state.Spec.Manager != spec.Manager {
 		problems = append(problems, managerSteps(spec.Manager))
 	}
