@@ -11,6 +11,7 @@
 //	hypervisors.go  asks the hosts which VMs they run
 //	policy.go       decides about one VM, from the table in package vmstate; does no I/O
 //	retry.go        decides about a VM whose start has failed; does no I/O
+//	leave.go        checks that its host is not about to start such a VM
 //	order.go        makes VMs wait for those with a higher priority
 //	place.go        chooses the hosts; does no I/O
 //	update.go       enters the decisions into the row of a loss

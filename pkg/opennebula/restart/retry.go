@@ -22,7 +22,7 @@ const (
 	quietTries = 2
 	// failureValid is how long a host on which a VM has failed does not get it again, unless that host reboots.
 	failureValid = time.Hour
-	// lateStart races a deployment that continues on its host after the driver has lost its connection.
+	// lateStart races a command that is still on its way to the host when the driver loses its connection.
 	lateStart = 10 * time.Second
 	// stayAfterOutage is how long a VM that keepone has shut down is tried only on its own host, because storage and networks
 	// may still be starting on all of them.

@@ -57,8 +57,9 @@ func TestMonitoringDoesNotKeepAVMOnItsHost(t *testing.T) {
 // I3: OpenNebula reports a failure if its driver loses the connection, while the deployment continues on the host.
 func TestVMDoesNotLeaveAHostThatMayRunIt(t *testing.T) {
 	for name, change := range map[string]func(*world, *worldVM){
-		"its deployment finishes late": func(_ *world, vm *worldVM) { vm.runsOn = []int{n2} },
-		"libvirt stops responding":     func(w *world, _ *worldVM) { w.hosts[n2].libvirtDown = true },
+		"its deployment finishes late":    func(_ *world, vm *worldVM) { vm.runsOn = []int{n2} },
+		"its deployment hangs in libvirt": func(_ *world, vm *worldVM) { vm.deploysOn = []int{n2} },
+		"libvirt stops responding":        func(w *world, _ *worldVM) { w.hosts[n2].libvirtDown = true },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -76,6 +76,7 @@ type worldVM struct {
 	name      string
 	runsOn    []int
 	pausedOn  []int // of runsOn, the targets of an unfinished migration
+	deploysOn []int // hosts on which a script is still about to start it
 	bootFails bool
 	failsOn   []int // hosts on which its start fails
 	hasNoLock bool  // when the Preparer looks
@@ -413,6 +414,25 @@ func (w *world) Domains(ctx context.Context, node core.NodeName, name string) (l
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+func (w *world) Writers(_ context.Context, name string) (libvirt.Writers, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	h := w.hostNamed(name)
+	var writers libvirt.Writers
+	for id, vm := range w.vms {
+		if slices.Contains(vm.deploysOn, h.ID) {
+			writers.Deployments = append(writers.Deployments, 1000+id)
+		}
+		if slices.Contains(vm.runsOn, h.ID) {
+			writers.Copies = append(writers.Copies, libvirt.Copy{VM: id})
+		}
+	}
+	if h.libvirtDown || h.sshDown {
+		return libvirt.Writers{}, errors.New("connection refused")
+	}
+	return writers, nil
 }
 
 func (w *world) StopIncoming(_ context.Context, name string, id int) error {

@@ -3,6 +3,7 @@ package vmpower
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -155,6 +156,13 @@ func (p restartParts) EndLogins(ctx context.Context, host string) error {
 
 func (p restartParts) EndAndCountLogins(ctx context.Context, host string) (int, error) {
 	return p.server.EndLogins(ctx, p.service, host)
+}
+
+func (p restartParts) Writers(ctx context.Context, host string) (libvirt.Writers, error) {
+	if p.server.Fences.Remote == nil {
+		return libvirt.Writers{}, errors.ErrUnsupported
+	}
+	return p.server.Fences.Remote(p.service, host).Writers(ctx)
 }
 
 func (p restartParts) StopIncoming(ctx context.Context, host string, vm int) error {
