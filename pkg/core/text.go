@@ -25,6 +25,9 @@ func TruncateTexts(c Command) Command {
 		}
 	}
 	switch c := c.(type) {
+	case Configure:
+		cut(&c.By, &c.Changes)
+		return c
 	case SetNodeState:
 		cut(&c.Reason)
 		return c

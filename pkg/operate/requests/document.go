@@ -126,7 +126,7 @@ func compare(state core.State, spec core.Spec, text string, expect uint64) newDo
 			problems = append(problems, c.Text+": "+problem)
 		}
 	}
-	d.command.Changes = core.Truncate(strings.Join(texts, "; "), core.MaxText)
+	d.command.Changes = strings.Join(texts, "; ")
 	if len(problems) > 0 && state.Spec.Manager != spec.Manager {
 		problems = append(problems, managerSteps(spec.Manager))
 	}
