@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"regexp"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/internal/shell"
@@ -35,7 +37,22 @@ func RunsElsewhere(ctx context.Context, c *Console, here core.NodeName, service 
 	if user := os.Getenv("SUDO_USER"); user != "" && user != "root" {
 		login, program = user+"@"+address, []string{"sudo", "keepone"}
 	}
-	there := shell.Join(append(program, args...)...)
-	c.Printf("%s\n", shell.Join("ssh", "-t", login, there))
+	there := readableLine(append(program, args...)...)
+	c.Printf("%s\n", readableLine("ssh", "-t", login, there))
 	return fmt.Errorf("%w: %s runs on %s. The command above gets you there", ErrRefused, service, grant.Node)
+}
+
+// plainWord matches the arguments that a shell leaves as they are.
+var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
+
+// readableLine returns a command line for a person, with quotes only where the shell needs them.
+func readableLine(argv ...string) string {
+	words := make([]string, len(argv))
+	for i, word := range argv {
+		words[i] = word
+		if !plainWord.MatchString(word) {
+			words[i] = shell.Quote(word)
+		}
+	}
+	return strings.Join(words, " ")
 }
