@@ -22,12 +22,7 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 	if err != nil {
 		return nil, err
 	}
-	namespace, err := openNetwork(r)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = namespace.Close() }()
-	conn, err := netif.DialInside(ctx, namespace, network, address)
+	conn, err := dialInside(ctx, r, network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -36,6 +31,25 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 		return nil, err
 	}
 	return conn, nil
+}
+
+// DialInside is Dial without the check of the bridge, for callers that use the service and don't monitor it. That check takes
+// about 20 ms, because the kernel waits for all processors when it closes a packet socket.
+func (c *Containers) DialInside(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error) {
+	r, err := release.Load(c.RunDir, service)
+	if err != nil {
+		return nil, err
+	}
+	return dialInside(ctx, r, network, address)
+}
+
+func dialInside(ctx context.Context, r release.Record, network, address string) (net.Conn, error) {
+	namespace, err := openNetwork(r)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = namespace.Close() }()
+	return netif.DialInside(ctx, namespace, network, address)
 }
 
 // answersOnBridge returns an error if the address, with a port, does not respond on the bridge.

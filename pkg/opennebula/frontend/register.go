@@ -102,7 +102,7 @@ func newClient(d *feature.Daemon, service core.ServiceSpec, login core.ProbeSpec
 		MonitorPort: setup.MonitorPort,
 		Host:        service.Network.Addresses[0].Addr(), Port: login.Port, Path: login.Path, User: login.User, Password: password,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return d.Containers.Dial(ctx, service.Name, network, address)
+			return d.Containers.DialInside(ctx, service.Name, network, address)
 		},
 	}), nil
 }
