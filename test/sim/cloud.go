@@ -55,6 +55,7 @@ type cloudHost struct {
 	deployments  []*deployment
 	crashes      map[int]libvirt.Crash // in libvirt's logs, which outlast a reboot
 	libvirtHangs bool
+	startsStall  bool          // deployments wait in libvirt, and their drivers report a failure
 	hungAt       time.Duration // when its libvirt has last failed to respond
 	// initByRollback means that the database was turned back to a moment at which the host's agent was being started.
 	initByRollback bool

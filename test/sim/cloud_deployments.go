@@ -9,7 +9,7 @@ import (
 const longestResume = 20 * time.Second
 
 // deployment is the script of OpenNebula's driver that starts a VM on a host. If the host freezes or loses its network, the
-// script does not notice the end of its SSH connection, and continues later.
+// script does not notice the end of its SSH connection, and continues later. It also outlives its driver while it waits in libvirt.
 type deployment struct {
 	c  *cloud
 	g  *guest
@@ -24,7 +24,7 @@ func (d *deployment) arrive(delay time.Duration) {
 	d.id = d.c.nextProcess()
 	d.h.deployments = append(d.h.deployments, d)
 	d.c.w.at(delay, func() {
-		if d.h.n.isLost() {
+		if d.h.n.isLost() || d.h.startsStall {
 			d.continueAlone()
 		} else {
 			d.remove() // it exits with its driver
@@ -48,11 +48,13 @@ func (d *deployment) continueAlone() {
 	w, n := d.c.w, d.h.n
 	switch {
 	case !d.isInFlight():
-	case !n.alive() || !w.net.reachesCeph(n):
+	case !n.alive() || !w.net.reachesCeph(n) || d.h.startsStall:
 		w.at(loginRetry, d.continueAlone)
 	default:
 		w.on(n, w.between(0, longestResume), func() {
-			if d.isInFlight() {
+			if d.h.startsStall {
+				d.continueAlone()
+			} else if d.isInFlight() {
 				d.finish(n)
 			}
 		})
@@ -61,6 +63,12 @@ func (d *deployment) continueAlone() {
 
 // finish starts the VM unless the script has exited, and returns the script's result.
 func (d *deployment) finish(n *node) bool {
+	if d.h.startsStall && d.isInFlight() {
+		d.g.d.Message = "its driver has lost the connection"
+		d.g.byHand = afterFailedStart
+		d.c.w.note(eventGuest, "the driver of %s gives up, and its deployment waits on %s", d.g.name(), n.name)
+		return false
+	}
 	if !d.hasExited {
 		d.exit(d.c.start(d.g, n))
 	}

@@ -133,7 +133,7 @@ const crashEpisodes = 3
 // about the same time.
 func drawCrash(rng *rand.Rand, shape Shape) Episode {
 	name, next := drawMachine(rng, shape)
-	first := drawOn(rng, shape, name, "vm-crashes", "vm-crashes", "vm-crashes", "vm-shuts-down", "vm-network-missing")
+	first := drawOn(rng, shape, name, "vm-crashes", "vm-crashes", "vm-crashes", "vm-shuts-down", "vm-network-missing", "starts-stall")
 	first.At = 5*time.Second + first.At/10
 	first.For *= 4
 	e := Episode{Calm: 20 * time.Minute, Acts: []Act{first}}
@@ -143,7 +143,7 @@ func drawCrash(rng *rand.Rand, shape Shape) Episode {
 		case 0:
 			a = drawOn(rng, shape, "holder", "power-cut", "ask-switchover", "daemon-down", "ask-maintenance")
 		case 1:
-			a = drawOn(rng, shape, []string{name, next}[rng.IntN(2)], "power-cut", "reboot", "libvirt-hangs", "vm-network-missing")
+			a = drawOn(rng, shape, []string{name, next}[rng.IntN(2)], "power-cut", "reboot", "libvirt-hangs", "vm-network-missing", "starts-stall")
 		default:
 			a = drawOn(rng, shape, name, "vm-crashes", "vm-shuts-down", "vm-backup", "vm-migrates", "vm-locked", "vm-broken", "vm-terminates")
 		}

@@ -20,6 +20,7 @@ var guestCommands = []command{
 	{name: "vm-gives-disks", begin: ofGuest(guestGivesDisks)},
 	{name: "vm-broken", begin: ofGuest(guestBroken)},
 	{name: "vm-network-missing", begin: networkMissing},
+	{name: "starts-stall", begin: startsStall},
 	{name: "libvirt-hangs", begin: libvirtHangs},
 	{name: "drivers-mute", begin: driversMute},
 	{name: "ask-reconcile", begin: operates(opennebula.MethodReconcile, opennebula.Reconcile{Service: service(0), Apply: true})},
@@ -150,6 +151,15 @@ func libvirtHangs(w *World, n *node, _ Act) func() {
 	h := w.cloud.hosts[n.id]
 	h.libvirtHangs = true
 	return func() { h.libvirtHangs = false }
+}
+
+func startsStall(w *World, n *node, _ Act) func() {
+	if w.cloud == nil {
+		return w.noEffect()
+	}
+	h := w.cloud.hosts[n.id]
+	h.startsStall = true
+	return func() { h.startsStall = false }
 }
 
 func driversMute(w *World, _ *node, _ Act) func() {

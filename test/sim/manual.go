@@ -157,6 +157,7 @@ var manual = []struct {
 		{"vm-network-missing", "NODE", "Each start of a VM fails on the machine"},
 		{"vm-never-writes", "NODE", "That VM has not written to its disks, so they have no lock"},
 		{"vm-writes-elsewhere", "NODE", "That VM also has a disk on shared storage outside Ceph"},
+		{"starts-stall", "NODE", "Each start of a VM waits in libvirt until the end of the fault. Its driver reports a failure long before"},
 		{"libvirt-hangs", "NODE", "libvirt does not say which VMs the machine runs, and destroys none"},
 		{"drivers-mute", "", "A driver of OpenNebula never responds after its ssh was killed. With a seed half of them do not anyway"},
 		{"ask-reconcile", "", "`keepone opennebula reconcile one --apply`"},

@@ -126,11 +126,6 @@ func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, v
 	if decided.command == vmstate.Migrate && !r.hasFilesOn(ctx, s, vm, record, decided.target) {
 		return nil
 	}
-	leavesLiveHost := decided.command == vmstate.Migrate && !s.hostFor(vm, d.Last().HostID).isOff()
-	if leavesLiveHost && !r.isCertainlyIdle(ctx, s.host(d.Last().HostID), vm) { // I3
-		record.commandAt = clock.Now(ctx) // the next check follows after repeatAfter
-		return nil
-	}
 	action := cloud.Action{VM: vm, Command: decided.command, Seen: d}
 	if decided.target != nil {
 		action.Target = decided.target.ID

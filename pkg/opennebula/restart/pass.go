@@ -171,7 +171,9 @@ func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory,
 		return p, nil
 	}
 	r.ask(ctx, s, needed, anyMoves)
-	return r.planFor(state, s, losses), nil
+	p = r.planFor(state, s, losses)
+	r.holdOnBusyHosts(ctx, s, p) // I3
+	return p, nil
 }
 
 // isNewAndLarge reports whether the host is off with more VMs than one report covers, none of which has been handled yet.

@@ -157,6 +157,7 @@ type memory struct {
 	queries   map[queryKey]*queries
 	logins    map[int]loginRecord // by host
 	agents    map[int]*agentStart // by host
+	busyHosts map[int]busyHost
 	fences    map[core.NodeName]*fenceTry
 	storage   map[core.NodeName]*storageAttempt
 	power     *power.Reader
@@ -176,6 +177,7 @@ func newMemory() memory {
 	return memory{
 		vms: map[int]*vmRecord{}, queries: map[queryKey]*queries{}, logins: map[int]loginRecord{},
 		agents: map[int]*agentStart{}, fences: map[core.NodeName]*fenceTry{}, storage: map[core.NodeName]*storageAttempt{},
+		busyHosts: map[int]busyHost{},
 	}
 }
 

@@ -74,6 +74,19 @@ func TestVMDoesNotLeaveAHostThatMayRunIt(t *testing.T) {
 	}
 }
 
+func TestStatusNamesADeploymentThatKeepsAVM(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("RUNNING", n1)
+		vm.failsOn = []int{n2}
+		w.loseN1(lateStart - 2*time.Second)
+		w.change(2*quietHold, func() { vm.deploysOn = []int{n2} })
+		w.wantReason("1 VM of n1 waits for an operator. VM vm0: its start has failed, and it can't move yet: " +
+			"a deployment is still in progress on n2. Check libvirt and the storage there")
+		w.change(time.Minute, func() { vm.deploysOn = nil })
+		w.wantRunning(vm, n3)
+	})
+}
+
 // I3: a driver that keepone has given up on may still start the VM.
 func TestVMStaysOnAHostWhoseDriverHasHung(t *testing.T) {
 	inWorld(t, func(w *world) {
