@@ -1,4 +1,4 @@
-// Package xmlrpc encodes calls of OpenNebula's XML-RPC API and parses the responses. It sends nothing.
+// Package xmlrpc encodes calls of OpenNebula's XML-RPC API, sends them, and parses the responses.
 package xmlrpc
 
 import (

@@ -3,7 +3,6 @@
 package oned
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/xml"
@@ -11,8 +10,8 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,6 +33,8 @@ type Options struct {
 	Password    string
 	Dial        Dial // nil: over the network of this process
 	MonitorPort int  // of monitord. 0: 4124
+	// Tunnel replaces Dial for the calls of the API, unless it is nil.
+	Tunnel func(context.Context) (io.ReadWriteCloser, error)
 }
 
 const (
@@ -49,10 +50,10 @@ const (
 
 // Client calls oned. It keeps no connection.
 type Client struct {
-	url, session, user string
-	http               *http.Client
-	monitord           string // its address
-	dial               Dial
+	session, user string
+	endpoint      xmlrpc.Endpoint
+	monitord      string // its address
+	dial          Dial
 }
 
 // New returns a client. It connects only when a method is called.
@@ -66,17 +67,26 @@ func New(o Options) *Client {
 	if o.Dial == nil {
 		o.Dial = (&net.Dialer{}).DialContext
 	}
+	address := net.JoinHostPort(o.Host.String(), strconv.Itoa(o.Port))
+	if o.Tunnel == nil {
+		o.Tunnel = func(ctx context.Context) (io.ReadWriteCloser, error) { return o.Dial(ctx, "tcp", address) }
+	}
 	return &Client{
-		url:      "http://" + net.JoinHostPort(o.Host.String(), strconv.Itoa(o.Port)) + "/" + strings.TrimPrefix(o.Path, "/"),
+		endpoint: xmlrpc.Endpoint{Dial: o.Tunnel, Host: address, Path: requestPath(o.Path), MaxResponse: maxAnswer},
 		session:  o.User + ":" + o.Password,
 		user:     o.User,
 		monitord: net.JoinHostPort(o.Host.String(), strconv.Itoa(cmp.Or(o.MonitorPort, defaultMonitorPort))),
 		dial:     o.Dial,
-		http: &http.Client{
-			Transport:     &http.Transport{DialContext: o.Dial, DisableKeepAlives: true, DisableCompression: true},
-			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		},
 	}
+}
+
+// requestPath returns a configured path as it is written in a request.
+func requestPath(path string) string {
+	path = "/" + strings.TrimPrefix(path, "/")
+	if parsed, err := url.ParseRequestURI(path); err == nil {
+		return strings.ReplaceAll(parsed.RequestURI(), " ", "%20")
+	}
+	return (&url.URL{Path: path}).EscapedPath()
 }
 
 // ErrLogin means that oned refuses the user, or does not permit the call.
@@ -111,27 +121,11 @@ func (c *Client) call(ctx context.Context, method string, arguments ...xmlrpc.Ar
 func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(call))
-	if err != nil {
-		return nil, fmt.Errorf("create request: %w", err)
-	}
-	request.Header.Set("Content-Type", "text/xml")
-	response, err := c.http.Do(request)
-	if err != nil {
-		return nil, explainTimeout(err)
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("HTTP status %d %s", response.StatusCode, http.StatusText(response.StatusCode))
-	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("read response: %w", explainTimeout(err))
-	case len(body) > maxAnswer:
+	body, err := c.endpoint.Post(ctx, call)
+	if errors.Is(err, xmlrpc.ErrTooLarge) {
 		return nil, ErrTooLarge
 	}
-	return body, nil
+	return body, explainTimeout(err)
 }
 
 // explainTimeout adds to a timeout that oned may still execute the call.

@@ -18,7 +18,11 @@ type CephDatastore struct {
 	Pool     string
 	Monitors string   // CEPH_HOST, which distinguishes Ceph clusters
 	Bridges  []string // the hosts that run Ceph's commands for it
+	Login    CephLogin
 }
+
+// CephLogin is how hosts connect to the Ceph of a datastore. Empty values stand for Ceph's defaults.
+type CephLogin struct{ User, Conf, KeyFile string }
 
 // CephDatastores returns the enabled datastores with the transfer driver ceph.
 func (c *Client) CephDatastores(ctx context.Context) ([]CephDatastore, error) {
@@ -36,6 +40,9 @@ func (c *Client) CephDatastores(ctx context.Context) ([]CephDatastore, error) {
 		Pool     string `xml:"TEMPLATE>POOL_NAME"`
 		Monitors string `xml:"TEMPLATE>CEPH_HOST"`
 		Bridges  string `xml:"TEMPLATE>BRIDGE_LIST"`
+		User     string `xml:"TEMPLATE>CEPH_USER"`
+		Conf     string `xml:"TEMPLATE>CEPH_CONF"`
+		KeyFile  string `xml:"TEMPLATE>CEPH_KEY"`
 	}
 	var all []CephDatastore
 	err = parsePool(answer.Text(), "DATASTORE_POOL", "DATASTORE", func(d datastore) {
@@ -43,6 +50,7 @@ func (c *Client) CephDatastores(ctx context.Context) ([]CephDatastore, error) {
 			all = append(all, CephDatastore{
 				ID: d.ID, Name: d.Name, IsSystem: d.Type == typeSystem, Pool: cmp.Or(d.Pool, defaultPool),
 				Monitors: d.Monitors, Bridges: strings.Fields(d.Bridges),
+				Login: CephLogin{User: d.User, Conf: d.Conf, KeyFile: d.KeyFile},
 			})
 		}
 	})

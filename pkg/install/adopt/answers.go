@@ -1,18 +1,16 @@
 package adopt
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/xml"
-	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/textproto"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
 const (
@@ -112,74 +110,23 @@ func parsePool(text string) ([]string, error) {
 	return list, nil
 }
 
-// response is oned's XML-RPC response: success, payload or message, error code.
-type response struct {
-	Values []struct {
-		Boolean string  `xml:"boolean"`
-		String  *string `xml:"string"`
-		Text    string  `xml:",chardata"`
-	} `xml:"params>param>value>array>data>value"`
-}
-
-func call(ctx context.Context, dial dialer, method, session string, arguments []int) (string, error) {
+func call(ctx context.Context, dial dialer, method, session string, numbers []int) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
-	var body bytes.Buffer
-	fmt.Fprintf(&body, `<?xml version="1.0"?><methodCall><methodName>%s</methodName><params><param><value><string>`, method)
-	_ = xml.EscapeText(&body, []byte(session)) // a buffer returns no error
-	body.WriteString(`</string></value></param>`)
-	for _, n := range arguments {
-		fmt.Fprintf(&body, `<param><value><i4>%d</i4></value></param>`, n)
+	arguments := []xmlrpc.Argument{xmlrpc.String(session)}
+	for _, n := range numbers {
+		arguments = append(arguments, xmlrpc.Int(n))
 	}
-	body.WriteString(`</params></methodCall>`)
-	answer, err := post(ctx, dial, body.Bytes())
+	endpoint := xmlrpc.Endpoint{Dial: dial, Host: "localhost", Path: "/RPC2", MaxResponse: maxAnswer}
+	body, err := endpoint.Post(ctx, xmlrpc.Encode(method, arguments...))
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", method, err)
 	}
-	var r response
-	if err := xml.Unmarshal(answer, &r); err != nil || len(r.Values) < 2 {
-		return "", fmt.Errorf("%s: response is not from OpenNebula", method)
-	}
-	payload := strings.TrimSpace(r.Values[1].Text)
-	if r.Values[1].String != nil {
-		payload = *r.Values[1].String
-	}
-	if strings.TrimSpace(r.Values[0].Boolean) != "1" {
-		return "", fmt.Errorf("%s: oned refused: %s", method, payload)
-	}
-	return payload, nil
-}
-
-// post sends one HTTP request and returns the body of the response. This program does not link net/http, and oned
-// needs none of its features.
-func post(ctx context.Context, dial dialer, body []byte) ([]byte, error) {
-	conn, err := dial(ctx)
+	answer, err := xmlrpc.Parse(body)
 	if err != nil {
-		return nil, err
+		return "", fmt.Errorf("%s: %w", method, err)
 	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	// An HTTP 1.0 response is not chunked, and is complete when the connection closes.
-	if _, err := fmt.Fprintf(conn, "POST /RPC2 HTTP/1.0\r\nHost: localhost\r\nContent-Type: text/xml\r\nContent-Length: %d\r\n\r\n%s", len(body), body); err != nil {
-		return nil, fmt.Errorf("send request: %w", err)
-	}
-	in := bufio.NewReader(io.LimitReader(conn, maxAnswer))
-	lines := textproto.NewReader(in)
-	status, err := lines.ReadLine()
-	if err != nil {
-		return nil, fmt.Errorf("read response: %w", errors.Join(err, ctx.Err()))
-	}
-	if words := strings.Fields(status); len(words) < 2 || words[1] != "200" {
-		return nil, fmt.Errorf("unexpected response: %q", status)
-	}
-	if _, err := lines.ReadMIMEHeader(); err != nil {
-		return nil, fmt.Errorf("read response: %w", err)
-	}
-	text, err := io.ReadAll(in)
-	if err != nil {
-		return nil, fmt.Errorf("read response: %w", errors.Join(err, ctx.Err()))
-	}
-	return text, nil
+	return answer.Text(), nil
 }
 
 // direct connects to a front-end over the network.
