@@ -9,11 +9,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // installTimeout is the timeout for the installation of about 100 packages over a slow line.
@@ -57,13 +60,19 @@ func Make(ctx context.Context, dir string, c Container) error {
 	if err != nil {
 		return err
 	}
-	root := filepath.Join(dir, "rootfs")
-	argv := []string{
-		"mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", "--include=" + strings.Join(included, ","),
-		`--aptopt=Apt::Install-Recommends "false"`, "--dpkgopt=force-unsafe-io", c.Release, root,
+	settings, err := connectionSettings(ctx)
+	if err != nil {
+		return err
 	}
-	if _, err := drive.Run(ctx, append(argv, sources...)...); err != nil {
+	root := filepath.Join(dir, "rootfs")
+	if err := bootstrap(ctx, root, c.Release, sources, strings.Join(settings, "")); err != nil {
 		return fmt.Errorf("install Debian %s: %w", c.Release, err)
+	}
+	settings = slices.DeleteFunc(settings, func(setting string) bool { return !worksInContainer(setting) })
+	if len(settings) > 0 {
+		if err := write(filepath.Join(root, settingsFile), strings.Join(settings, "")); err != nil {
+			return err
+		}
 	}
 	// Its options were for the installation: without them apt installs recommended packages, and dpkg
 	// syncs what it writes.
@@ -74,6 +83,40 @@ func Make(ctx context.Context, dir string, c Container) error {
 	}
 	return c.configure(dir, root)
 }
+
+// bootstrap runs mmdebstrap with the node's settings of apt, and the files that the sources need.
+func bootstrap(ctx context.Context, root, release string, sources []string, settings string) error {
+	options, err := os.CreateTemp(filepath.Dir(root), "apt-") // not arguments, because a proxy may have a password
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(options.Name()) }()
+	_, err = options.WriteString(settings + "Apt::Install-Recommends \"false\";\n")
+	if err := errors.Join(err, options.Close()); err != nil {
+		return err
+	}
+	argv := []string{
+		"mmdebstrap", "--mode=root", "--variant=minbase", "--include=" + strings.Join(included, ","),
+		"--aptopt=" + options.Name(), "--dpkgopt=force-unsafe-io",
+	}
+	var own []byte
+	if len(sources) == 1 {
+		own, _ = os.ReadFile(sources[0]) // aptSources has read it
+	}
+	if files := neededFiles("/", string(own)+settings, len(own) > 0); len(files) > 0 {
+		argv = append(argv, "--setup-hook=cp --dereference --parents --preserve=mode "+shell.Join(files...)+` "$1"`)
+	}
+	out, err := drive.Run(ctx, slices.Concat(argv, []string{release, root}, sources)...)
+	if causes := aptErrors.FindAllString(string(out), maxCauses); err != nil && len(causes) > 0 {
+		return errors.New(strings.Join(causes, "; "))
+	}
+	return err
+}
+
+// aptErrors matches the lines in which apt and mmdebstrap name the cause of a failure.
+var aptErrors = regexp.MustCompile(`(?m)^E: .*`)
+
+const maxCauses = 3
 
 // configure writes what differs from a machine.
 func (c Container) configure(dir, root string) error {

@@ -3,10 +3,14 @@
 package debian
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 )
 
@@ -50,5 +54,25 @@ func TestMake(t *testing.T) {
 	}
 	if err := Make(t.Context(), dir, Container{Release: release}); err == nil {
 		t.Error("a container was replaced")
+	}
+}
+
+// TestMakeUsesTheProxy gives the node's apt a proxy that refuses every request.
+func TestMakeUsesTheProxy(t *testing.T) {
+	var requests atomic.Int32
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		http.Error(w, "", http.StatusForbidden)
+	}))
+	defer proxy.Close()
+	dir := t.TempDir()
+	config := fmt.Sprintf("Dir::Etc::Parts %q;\nDir::Etc::Main %q;\nAcquire::http::Proxy %q;\nAcquire::https::Proxy %[3]q;\n", dir, dir+"/none", proxy.URL)
+	if err := os.WriteFile(filepath.Join(dir, "apt.cfg"), []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("APT_CONFIG", filepath.Join(dir, "apt.cfg"))
+	err := Make(t.Context(), t.TempDir(), Container{Release: fallback, HostName: "one"})
+	if requests.Load() == 0 || err == nil || !strings.Contains(err.Error(), "Forbidden") {
+		t.Errorf("the proxy got %d requests, and the error is %v", requests.Load(), err)
 	}
 }
