@@ -54,7 +54,7 @@ func Init(ctx context.Context, c *console.Console, o InitOptions) error {
 			return err
 		}
 	}
-	sealed, err := createCluster(c, node, created, text)
+	sealed, err := createCluster(ctx, c, node, created, text)
 	if err == nil {
 		c.Printf("Done: %s is the first member of a new cluster. Start it: %s\n", node.Name, StartCommand)
 		c.SealFile(o.Document, text, sealed)
@@ -96,7 +96,7 @@ func firstDocument(ctx context.Context, c *console.Console, node config.NodeFile
 // createCluster writes the identity, the document and, if created is set, the node file. It returns
 // the document with sealed passwords. After a failure it removes what it wrote, so that init can be
 // repeated.
-func createCluster(c *console.Console, node config.NodeFile, created bool, text string) (sealed string, err error) {
+func createCluster(ctx context.Context, c *console.Console, node config.NodeFile, created bool, text string) (sealed string, err error) {
 	id, err := pki.Init(node.DataDir, node.Name)
 	if errors.Is(err, pki.ErrExists) {
 		return "", alreadyMemberError(node)
@@ -104,7 +104,10 @@ func createCluster(c *console.Console, node config.NodeFile, created bool, text 
 	if err != nil {
 		return "", err
 	}
-	sealed, err = config.SealPasswords(text, id.Seal)
+	err = checkPortIsFree(ctx, node)
+	if err == nil {
+		sealed, err = config.SealPasswords(text, id.Seal)
+	}
 	if err == nil {
 		sealed, err = config.SealAddresses(sealed, id.Seal)
 	}

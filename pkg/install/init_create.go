@@ -92,7 +92,7 @@ func (f *firstNode) create(ctx context.Context, text string) error {
 	if f.plan.service != nil { // only now is the key's type known, because Ceph chooses it
 		reportMapper(ctx, f.c, f.node.Ceph, *f.plan.service)
 	}
-	sealed, err := createCluster(f.c, f.node, f.created, text)
+	sealed, err := createCluster(ctx, f.c, f.node, f.created, text)
 	if err != nil {
 		return err
 	}

@@ -160,7 +160,7 @@ func requestMembership(ctx context.Context, c *console.Console, token pki.Token,
 	if err != nil {
 		return err
 	}
-	if err := removeFirstDocument(node.file); err != nil {
+	if err := errors.Join(checkPortIsFree(ctx, node.file), removeFirstDocument(node.file)); err != nil {
 		return err
 	}
 	newcomer.Request.Links = node.file.Links

@@ -61,6 +61,9 @@ func joinWithToken(ctx context.Context, c *console.Console, node config.NodeFile
 	written := false
 	write := func() error { // before the token is used, so that a full disk does not waste it
 		newcomer.Request.Links = node.Links
+		if err := checkPortIsFree(ctx, node); err != nil {
+			return err
+		}
 		if !created {
 			return nil
 		}

@@ -34,6 +34,7 @@ func (m *Members) PublicKeys() []byte {
 // Greet refuses a new node that the cluster would not accept, before its token is used. It tries
 // the command on a copy of State.
 func (m *Members) Greet(ctx context.Context, req pki.JoinRequest) (hash string, links []netip.Addr, err error) {
+	m.awaitOffline(ctx, req)
 	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
 	r := m.replica.Load()
@@ -57,6 +58,25 @@ func (m *Members) Greet(ctx context.Context, req pki.JoinRequest) (hash string, 
 		}
 		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
 			return "", nil, refusal
+		}
+	}
+}
+
+// offlineTimeout is longer than the cluster needs, by default, to notice that a node has stopped.
+const offlineTimeout = 10 * time.Second
+
+// awaitOffline waits for a member that is reset and joins again at once.
+func (m *Members) awaitOffline(ctx context.Context, req pki.JoinRequest) {
+	ctx, cancel := context.WithTimeout(ctx, offlineTimeout)
+	defer cancel()
+	for {
+		state, changed := m.replica.Load().Watch()
+		_, hasToken := state.Tokens[req.TokenID]
+		if !hasToken || state.Nodes[req.Name].State != core.NodeOnline {
+			return
+		}
+		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+			return
 		}
 	}
 }

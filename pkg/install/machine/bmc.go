@@ -69,11 +69,11 @@ func (q *bmcQuestions) askOnce(ctx context.Context) (spec *core.BMCSpec, works b
 	spec = &core.BMCSpec{Address: address, CipherSuite: 17}
 	i := slices.IndexFunc(ports, func(p localbmc.Port) bool { return p.Address.IsValid() && p.Address.String() == address })
 	if i < 0 {
-		if err := q.typedUser(ctx, spec); err != nil || !q.a.Asks {
+		if err := q.typedUser(ctx, spec); err != nil {
 			return spec, true, err
 		}
-		guid, works, err := q.tryLogin(ctx, spec)
-		if err == nil && works {
+		guid, works, err := q.tryLogin(ctx, spec) // it also finds the cipher suite
+		if err == nil && works && q.a.Asks {
 			err = q.offerGUID(ctx, spec, guid)
 		}
 		return spec, works, err

@@ -3,9 +3,15 @@ package machine
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
 )
 
@@ -14,6 +20,38 @@ const (
 	watchdogManual  = "\"Watchdog\" in /usr/share/doc/keepone/fencing.md explains it."
 	softdog         = "Software Watchdog" // a kernel timer; its module has to be loaded at boot
 )
+
+// driverDropIn loads a watchdog's driver at each boot. A list in /etc/modules-load.d would not, because systemd obeys the deny-list.
+const driverDropIn = "/etc/systemd/system/keepone-guard.service.d/watchdog-driver.conf"
+
+// offerWatchdogDriver offers to load the driver of a watchdog that the kernel does not list yet.
+func (m *Machine) offerWatchdogDriver(ctx context.Context) error {
+	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease") // without it no driver is found
+	if slices.ContainsFunc(watchdog.List(), func(d watchdog.Found) bool { return d.Unfit == "" && d.Driver != softdog }) {
+		return nil
+	}
+	driver := watchdog.UnloadedDriver(os.DirFS("/"), strings.TrimSpace(string(kernel)))
+	if driver == "" {
+		return nil
+	}
+	agreed, err := m.a.Doubt(ctx, "watchdog", fmt.Sprintf("This node may have a hardware watchdog, but its driver %s is not loaded, as is usual on Ubuntu. "+
+		"Load it, now and at each boot?", driver))
+	if err != nil || !agreed {
+		return err
+	}
+	if _, err := drive.Run(ctx, "modprobe", driver); err != nil {
+		m.c.Notice("The driver can't be loaded: %v.", err)
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(driverDropIn), 0o755); err != nil {
+		return fmt.Errorf("create directory: %w", err)
+	}
+	if err := atomicfile.Write(driverDropIn, []byte("[Service]\nExecStartPre=-+/sbin/modprobe "+driver+"\n"), 0o644); err != nil {
+		return fmt.Errorf("write %s: %w", driverDropIn, err)
+	}
+	_, _ = drive.Run(ctx, "systemctl", "daemon-reload") // the drop-in is needed only from the next boot on
+	return nil
+}
 
 // offerWatchdog offers to let keepone use a free watchdog of this machine. The default is no, because a watchdog
 // resets the node with all its VMs.
