@@ -143,7 +143,7 @@ func checkKnownNames(c *console.Console, cmd *cobra.Command, args []string) erro
 	}
 	for _, t := range typed {
 		if known := names.of(t.kinds); !slices.Contains(known, t.name) {
-			err := fmt.Errorf("there is no %s %q, the cluster has %s", t.kinds[0], t.name, cmp.Or(strings.Join(known, ", "), "none"))
+			err := fmt.Errorf("there is no %s %q. Known names: %s", t.kinds[0], t.name, cmp.Or(strings.Join(known, ", "), "none"))
 			return console.WrongUsage(withSuggestion(cmd, t.name, err))
 		}
 	}

@@ -14,7 +14,7 @@ func (n *nextState) beginMaintenance(r Request) error {
 	case n.Maintenance.On && n.Now.Add(r.For) <= n.Maintenance.End:
 		return fmt.Errorf("maintenance mode lasts longer than that already; `keepone maintenance off` ends it: %w", ErrRefused)
 	case r.For <= 0 || r.For > MaxMaintenance:
-		return fmt.Errorf("maintenance mode needs a duration of at most %s: %w", MaxMaintenance, ErrRefused)
+		return fmt.Errorf("maintenance mode needs a duration of at most %d days: %w", MaxMaintenance/(24*time.Hour), ErrRefused)
 	}
 	for _, name := range n.ServiceNames() {
 		if move := n.Services[name].Move; move != nil {

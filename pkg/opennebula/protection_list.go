@@ -65,7 +65,12 @@ type ReasonGroup struct {
 }
 
 // Text names the VMs with their reason.
-func (g ReasonGroup) Text() string { return g.VMs() + ": " + g.Reason.Text }
+func (g ReasonGroup) Text() string {
+	if g.Count > 1 { // the reason speaks of one VM
+		return g.VMs() + ", each: " + g.Reason.Text
+	}
+	return g.VMs() + ": " + g.Reason.Text
+}
 
 // VMs names the VMs of the group.
 func (g ReasonGroup) VMs() string { return nameVMs(g.Names, g.Count) }

@@ -159,7 +159,7 @@ func spaceProblems(s report.Service) []report.Finding {
 			Title:  report.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
 			Cause:  terminal.FormatSize(v.Free) + " are free",
 			Effect: "When it is full, the service fails",
-			Steps:  []string{fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(1, v.Size>>32))},
+			Steps:  []string{fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(10, v.Size>>32))},
 		})
 	}
 	return list

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -16,7 +14,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -74,18 +71,9 @@ func (k localCluster) Mark(ctx context.Context, adoption string, complete bool) 
 	return err
 }
 
-// noticeTimeout is how long the nodes may take to notice that the volume is complete. They poll it regularly.
-const noticeTimeout = 5 * time.Second
-
-// Start implements Cluster. It first waits until a node can take the service, because the volume would otherwise
-// be reported as incomplete.
+// Start implements Cluster.
 func (k localCluster) Start(ctx context.Context) error {
-	for end := time.Now().Add(noticeTimeout); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-		snapshot, err := k.c.Snapshot(ctx)
-		if err == nil && slices.ContainsFunc(report.NewStatus(snapshot, k.c.Views).Services, func(s report.Service) bool { return s.Name == string(k.service) && len(s.Next) > 0 }) {
-			break
-		}
-	}
+	k.c.AwaitCandidate(ctx, k.service)
 	return k.request(ctx, core.RequestStart)
 }
 
