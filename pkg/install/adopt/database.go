@@ -125,6 +125,9 @@ func (p *Plan) database(f Front, service core.ServiceSpec) {
 	p.note("Risk: the database stays on %s, and the front-end fails when that machine does. The protection of the volume does not extend to it: only stopping or "+
 		"fencing a node keeps an old front-end from writing there. Snapshots, rollbacks and backups of the volume omit the database, and a rehearsal can't reach it. "+
 		"--undo keeps all changes to it.", at)
+	if f.hasNoCluster {
+		return
+	}
 	var own []netip.Addr
 	for _, prefix := range service.Network.Addresses {
 		own = append(own, prefix.Addr())

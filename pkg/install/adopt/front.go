@@ -54,8 +54,10 @@ type Front struct {
 	unitFiles map[string]string // state of each installed unit, such as "disabled"
 	inZone    bool              // oned reports that it is a server of a zone
 	probe     databaseProbe     // if oned.conf names a host for the database
-	surveyed  bool              // all servers of its zone were inspected
-	floating  []netip.Addr      // addresses that the leader of its zone has
+	// hasNoCluster means that the machine is only assessed, so nothing is known about the service and the nodes.
+	hasNoCluster bool
+	surveyed     bool         // all servers of its zone were inspected
+	floating     []netip.Addr // addresses that the leader of its zone has
 }
 
 // Address is an address of the old machine.

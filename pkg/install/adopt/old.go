@@ -200,6 +200,9 @@ func (m Machine) session(ctx context.Context) (string, error) {
 
 // dial connects to oned on the old machine through an SSH tunnel to its loopback address.
 func (m Machine) dial(ctx context.Context) (io.ReadWriteCloser, error) {
+	if m.isLocal {
+		return direct("127.0.0.1")(ctx)
+	}
 	conn, err := m.client().Dial(ctx, "127.0.0.1:"+onedPort)
 	if err != nil {
 		return nil, fmt.Errorf("connect to oned: %w", err)

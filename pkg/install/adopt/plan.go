@@ -55,7 +55,9 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 	p.addresses(f, service)
 	p.database(f, service)
 	p.refuseDatabaseServer(f)
-	if f.Resolver == "" {
+	if f.ResolverOfNode && f.hasNoCluster {
+		p.note("%s uses only a local name server, so the container would use the name servers of a node.", f.Host)
+	} else if f.Resolver == "" {
 		p.refuse("%s uses only a local name server, which the container would not have, and this node has no usable one either. Add one to "+
 			"/etc/resolv.conf of either machine, such as: nameserver 10.0.0.1", f.Host)
 	} else if f.ResolverOfNode {
@@ -97,8 +99,9 @@ func refuseMachine(f Front) []string {
 	case f.Systemd < minSystemd:
 		p.refuse("%s has systemd %d, which does not run in a container on a node with cgroup v2: upgrade its release first (systemd %d or later)", f.Host, f.Systemd, minSystemd)
 	}
-	if want := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]; f.Architecture != want {
-		p.refuse("%s has a %s processor, and this node %s: its programs do not run here", f.Host, f.Architecture, want)
+	own := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
+	if f.Architecture != own && !f.hasNoCluster {
+		p.refuse("%s has a %s processor, and this node %s: its programs do not run here", f.Host, f.Architecture, own)
 	}
 	if len(f.Missing) > 0 {
 		p.refuse("install on %s: %s", f.Host, strings.Join(f.Missing, ", "))
@@ -137,6 +140,10 @@ func (p *Plan) addresses(f Front, service core.ServiceSpec) {
 		if f.has(prefix.Addr()) || slices.Contains(f.floating, prefix.Addr()) {
 			p.Yield = append(p.Yield, prefix.Addr())
 		}
+	}
+	if f.hasNoCluster {
+		p.note("If the front-end is to keep its address, %s needs a second one during the adoption.", f.Host)
+		return
 	}
 	if slices.Contains(f.floating, f.SSH) {
 		p.refuse("the SSH connection uses %s, the floating address of the zone: connect to an address of %s itself, such as %s",

@@ -81,6 +81,8 @@ func (p *Plan) shares(f Front, service core.ServiceSpec) {
 		case f.servesItself(m):
 			p.refuse("%s mounts %s from itself at %s. That server does not move into the container: move the files to a server on another machine, "+
 				"and mount them from there", f.Host, m.Source, m.Path)
+		case f.hasNoCluster:
+			p.note("%s (%s) would not be copied, so every node has to mount it.", m.Path, m.Source)
 		case !slices.ContainsFunc(service.Shares, func(s core.ShareSpec) bool { return s.Path == m.Path && s.HasSource(m.Source) }):
 			sections = append(sections, config.ShareSection(core.ShareSpec{Mount: m.Path, Path: m.Path, Source: m.Source, ReadOnly: m.readOnly}))
 			p.refuse("%s has mounted %s at %s, and service %s has no such share. Mount it on every node, and add the section above to the service with "+

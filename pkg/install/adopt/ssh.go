@@ -2,6 +2,7 @@ package adopt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,9 @@ type Machine struct {
 	Target string // user and host, as for ssh
 	Dir    string // directory with the adoption's own key and the machine's host keys
 
-	asLogin bool // commands run without sudo
+	asLogin bool      // commands run without sudo
+	sudo    *ssh.Sudo // nil: it needs no password
+	isLocal bool      // it is this machine, so there is no Target
 }
 
 // sudoersFile lets the login use sudo without a password during the adoption. The operator writes it with sudoersCommand.
@@ -101,7 +104,7 @@ func (m Machine) client() ssh.Client {
 	}
 	client := ssh.Client{Destination: m.Target, Socket: filepath.Join(m.Dir, "ssh"), Options: options}
 	if m.needsSudo() {
-		client.Sudo = &ssh.Sudo{}
+		client.Sudo = cmp.Or(m.sudo, &ssh.Sudo{})
 	}
 	return client
 }
@@ -139,7 +142,7 @@ func (m Machine) run(ctx context.Context, stdin io.Reader, argv ...string) (gree
 // runLine runs a command line and returns its standard output, also with an *exitError.
 func (m Machine) runLine(ctx context.Context, stdin io.Reader, line string) (string, error) {
 	var out, messages bytes.Buffer
-	err := m.client().Run(ctx, ssh.Command{Line: line, Stdin: stdin, Stdout: &out, Stderr: &messages})
+	err := m.runCommand(ctx, ssh.Command{Line: line, Stdin: stdin, Stdout: &out, Stderr: &messages})
 	cause := lastLine(strings.TrimSpace(messages.String()))
 	var exit *exec.ExitError
 	switch {
@@ -155,6 +158,21 @@ func (m Machine) runLine(ctx context.Context, stdin io.Reader, line string) (str
 		return out.String(), &exitError{exit.ExitCode(), cause}
 	}
 	return "", err
+}
+
+func (m Machine) runCommand(ctx context.Context, command ssh.Command) error {
+	if !m.isLocal {
+		return m.client().Run(ctx, command)
+	}
+	cmd := exec.CommandContext(ctx, "sh", "-c", command.Line)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = command.Stdin, command.Stdout, command.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = exitTimeout
+	if err := cmd.Run(); ctx.Err() == nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return err
+	}
+	return ctx.Err()
 }
 
 // lastLine returns the last line of a program's messages, which has the cause.

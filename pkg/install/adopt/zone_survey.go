@@ -63,13 +63,11 @@ func surveyZone(ctx context.Context, named Machine, front Front, targets map[str
 	if err != nil {
 		return s, err
 	}
-	if mode := conf.value("FEDERATION", "MODE"); mode != "" && !strings.EqualFold(mode, "STANDALONE") {
-		s.refuse("the HA zone of %s is part of a federation (MODE = %q). Other zones replicate users and permissions with its servers, which keepone "+
-			"neither stops nor could restore with --undo. Reduce the zone to one server with `onezone server-del`, set SERVER_ID = -1 there, and adopt that server",
-			front.Host, mode)
+	s.refusals = refuseFederation(conf, front.Host)
+	if len(s.refusals) > 0 {
 		return s, nil
 	}
-	s.zone, _ = strconv.Atoi(conf.value("FEDERATION", "ZONE_ID")) // oned's default is 0
+	s.zone = zoneOf(conf)
 	session, err := named.session(ctx)
 	if err != nil {
 		return s, err
@@ -104,6 +102,22 @@ func surveyZone(ctx context.Context, named Machine, front Front, targets map[str
 		s.refuse("--server %s: the zone has no server with this name or ID. `onezone show %d` lists them", name, s.zone)
 	}
 	return s, nil
+}
+
+// refuseFederation returns a refusal if the zone of a server is part of a federation.
+func refuseFederation(conf onedConf, host string) []string {
+	var p Plan
+	if mode := conf.value("FEDERATION", "MODE"); mode != "" && !strings.EqualFold(mode, "STANDALONE") {
+		p.refuse("the HA zone of %s is part of a federation (MODE = %q). Other zones replicate users and permissions with its servers, which keepone "+
+			"neither stops nor could restore with --undo. Reduce the zone to one server with `onezone server-del`, set SERVER_ID = -1 there, and adopt that server",
+			host, mode)
+	}
+	return p.Refusals
+}
+
+func zoneOf(conf onedConf) int {
+	zone, _ := strconv.Atoi(conf.value("FEDERATION", "ZONE_ID")) // oned's default is 0
+	return zone
 }
 
 // destination returns how to log in to a server: as the operator specifies, as before, or as user at the host of its endpoint.
@@ -261,7 +275,8 @@ func unitsToBar(f Front, active []string) []string {
 	for _, unit := range slices.Sorted(maps.Keys(f.unitFiles)) {
 		state := f.unitFiles[unit]
 		canStart := !strings.HasPrefix(state, "masked") && state != "alias" && state != "bad" && !strings.Contains(unit, "@.")
-		if canStart && strings.HasPrefix(unit, "opennebula") && frontUnits.MatchString(unit) && !slices.Contains(all, unit) {
+		isOfOpenNebula := strings.HasPrefix(unit, "opennebula") && frontUnits.MatchString(unit)
+		if canStart && isOfOpenNebula && !slices.Contains(all, unit) {
 			all = append(all, unit)
 		}
 	}

@@ -48,14 +48,19 @@ func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebul
 // ForecastAll returns what would become of each VM if its host alone were lost now. It changes nothing. It requests the
 // details of every VM, so r.Cloud should be an *oned.Snapshot.
 func (r *Restarter) ForecastAll(ctx context.Context, state *core.State, view core.View) (protection.Forecast, error) {
-	var forecast protection.Forecast
 	s, err := r.readForForecast(ctx, state, view)
 	if err != nil {
-		return forecast, err
+		return protection.Forecast{}, err
 	}
 	if err := r.readDetails(ctx, s, func(oned.VM) bool { return true }); err != nil {
-		return forecast, err
+		return protection.Forecast{}, err
 	}
+	return s.forecastAll(ctx)
+}
+
+// forecastAll is ForecastAll for an inventory that has the details of all VMs.
+func (s *inventory) forecastAll(ctx context.Context) (protection.Forecast, error) {
+	var forecast protection.Forecast
 	s.assumeMigrationsSucceed()
 	results := requirementResults{}
 	ifPoweredOff, ifCutOff := map[int]protection.Outcome{}, map[int]protection.Outcome{}

@@ -32,6 +32,7 @@
 //	crashed.go      restarts those VMs
 //	limit.go        limits the restarts of one VM
 //	forecast.go     the same decisions for `keepone what-if`
+//	unmanaged.go    and for `keepone assess`
 //
 // A VM starts on another host only if no host reports it, and its own host is proven off as a whole, is cut off from all the
 // VM's disks, or confirms that a start has failed (I3). Every other start is on the host that OpenNebula has for the VM, whose

@@ -31,6 +31,11 @@ func (in *Input) assessHost(h Host, obstacle opennebula.FenceObstacle) (*hostLos
 		Heartbeats: heartbeatsOf(h.Machine), FreeMemory: h.Free.Memory << 10, Memory: h.Memory << 10,
 		Fencing: []opennebula.FenceMethod{}, Reasons: []opennebula.Reason{},
 	}}
+	if in.Unmanaged != nil {
+		loss.always = in.Unmanaged.whyNoRestart(h, loss.Name)
+		loss.Reasons = append(loss.Reasons, loss.always...)
+		return loss, nil
+	}
 	isMonitored := h.Machine.Name != ""
 	if isMonitored {
 		loss.Lost = h.Machine.State != power.Up || opennebula.StorageFenceOf(state, machine).IsActive()
@@ -72,7 +77,7 @@ func (in *Input) whyNoRestart(h Host, shown opennebula.HostProtection) []openneb
 	case !restarts:
 		return because(opennebula.ReasonRestartDisabled, "keepone does not restart VMs yet", fmt.Sprintf("run `keepone opennebula setup %s`", in.Service))
 	case !h.HasLibvirt():
-		return because(opennebula.ReasonNotKVM, name+" is not a KVM host, so keepone leaves it to OpenNebula's host hook", "")
+		return becauseNotKVM(name)
 	case h.SharesNameOf != "":
 		return because(opennebula.ReasonUnknownHost, fmt.Sprintf("%s and another host both match the name %s", name, h.SharesNameOf), "set host_name in the cluster document")
 	case h.Machine.Name == "" && state.Spec.Host(core.NodeName(shown.Machine)) == nil:
@@ -88,6 +93,26 @@ func (in *Input) whyNoRestart(h Host, shown opennebula.HostProtection) []openneb
 		return because(opennebula.ReasonMaintenance, "keepone restarts no VM in maintenance mode", "when the work is done, run `keepone maintenance off`")
 	}
 	return nil
+}
+
+// whyNoRestart returns why no VM of the host could restart, or nothing.
+func (u *Unmanaged) whyNoRestart(h Host, name string) []opennebula.Reason {
+	switch {
+	case !h.HasLibvirt():
+		return becauseNotKVM(name)
+	case u.CephStops[h.ID] != "":
+		return becauseCephStops(name, u.CephStops[h.ID])
+	}
+	return nil
+}
+
+func becauseNotKVM(host string) []opennebula.Reason {
+	return because(opennebula.ReasonNotKVM, host+" is not a KVM host, so keepone leaves it to OpenNebula's host hook", "")
+}
+
+func becauseCephStops(host, cause string) []opennebula.Reason {
+	text := fmt.Sprintf("Ceph would accept no writes of VMs without %s, because %s", host, cause)
+	return because(opennebula.ReasonCeph, text, "check `ceph status`, and the size of that pool")
 }
 
 // assessDevices records the fence devices that work, or why none does.
@@ -156,8 +181,7 @@ func (in *Input) assessFrontEnd(loss *hostLoss, node core.NodeName) error {
 	case slices.ContainsFunc(prediction.Services, isDown):
 		loss.always = because(opennebula.ReasonFrontEnd, "OpenNebula itself would be down after the loss of "+loss.Name, advice)
 	case withoutDisks != "":
-		text := fmt.Sprintf("Ceph would accept no writes of VMs without %s, because %s", loss.Name, withoutDisks)
-		loss.always = because(opennebula.ReasonCeph, text, "check `ceph status`, and the size of that pool")
+		loss.always = becauseCephStops(loss.Name, withoutDisks)
 	case slices.ContainsFunc(prediction.Unplugged.Services, isDown):
 		text := "OpenNebula itself would be down if the plug of " + loss.Name + " were pulled"
 		loss.ifUnplugged = append(loss.ifUnplugged, because(opennebula.ReasonFrontEnd, text, advice)...)

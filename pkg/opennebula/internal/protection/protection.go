@@ -64,8 +64,15 @@ type Input struct {
 	Inspected Inspected
 	// CopyFailures contains why the files of a VM were not copied from its host.
 	CopyFailures map[int]string
+	// Unmanaged replaces Service, Snapshot, Features and Ceph for a cloud that keepone does not run.
+	Unmanaged *Unmanaged
 
 	crashed []int // the VMs that can't start after a crash. Assess sets it
+}
+
+// Unmanaged is what is known about a cloud without keepone. Its hosts are assumed to have a BMC and a storage fence.
+type Unmanaged struct {
+	CephStops map[int]string // why Ceph would accept no writes without a host, by its ID
 }
 
 const (
@@ -224,8 +231,7 @@ func (in *Input) doubtsAboutTargets(vm VM) []opennebula.Reason {
 		h := &in.Forecast.Hosts[i]
 		isInvolved := h.ID == vm.HostID || h.Name == vm.IfPoweredOff.Target || h.Name == vm.IfCutOff.Target
 		if _, isRead := in.Inspected.Links[h.ID]; isInvolved && !isRead {
-			return because(opennebula.ReasonNotInspected, "keepone can't read the network interfaces of "+h.Name,
-				fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", in.Service))
+			return because(opennebula.ReasonNotInspected, "keepone can't read the network interfaces of "+h.Name, in.adviceOnHosts())
 		}
 	}
 	return nil
@@ -290,13 +296,23 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 	case opennebula.ReasonNoOtherHost:
 		advice = "enable or add another host in its cluster"
 	case opennebula.ReasonUnmonitored:
-		advice = fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", in.Service)
+		advice = in.adviceOnHosts()
 	case opennebula.ReasonRestartLimit:
 		advice = "find out why it keeps failing: `keepone history` lists its restarts"
 	case opennebula.ReasonOperator:
 		advice = fmt.Sprintf("if that lasts, run `keepone opennebula reconcile %s`", in.Service)
+		if in.Unmanaged != nil {
+			advice = "`onevm show` shows its state"
+		}
 	}
 	return because(o.Kind, o.Text, advice)
+}
+
+func (in *Input) adviceOnHosts() string {
+	if in.Unmanaged != nil {
+		return "check `onehost list`, and the login of oneadmin on each host"
+	}
+	return fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", in.Service)
 }
 
 func because(kind opennebula.ReasonKind, text, advice string) []opennebula.Reason {

@@ -1,0 +1,95 @@
+package restart
+
+import (
+	"context"
+	"errors"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// Unmanaged is a cloud that keepone does not run.
+type Unmanaged struct {
+	// Cloud should be an *oned.Snapshot, because the details of every VM are read.
+	Cloud Reader
+	Hosts []oned.Offer
+	// Reach returns a host as the front-end reaches it.
+	Reach func(host string) libvirt.Host
+	// Silent contains the IDs of the hosts that have not responded. They get no VM.
+	Silent map[int]bool
+	// CephStops contains why Ceph would accept no writes without a host, by its ID.
+	CephStops map[int]string
+}
+
+// Protection returns what `keepone vm list` would show once keepone is installed, provided that every host has a BMC that works,
+// and that the front-end survives. It changes nothing.
+func (u Unmanaged) Protection(ctx context.Context) (opennebula.ProtectionReport, error) {
+	s, err := u.read(ctx)
+	if err != nil {
+		return opennebula.ProtectionReport{}, err
+	}
+	forecast, err := s.forecastAll(ctx)
+	if err != nil {
+		return opennebula.ProtectionReport{}, err
+	}
+	for i := range forecast.Hosts {
+		forecast.Hosts[i].Machine = power.Machine{} // so that every host is inspected
+	}
+	inspector := protection.Inspector{Reach: u.reachUnlessSilent}
+	in := protection.Input{Inspected: inspector.Inspect(ctx, forecast), Unmanaged: &protection.Unmanaged{CephStops: u.CephStops}}
+	s.missingLinks = s.missingLinks.Update(forecast, in.Inspected.Links)
+	if in.Forecast, err = s.forecastAll(ctx); err != nil {
+		return opennebula.ProtectionReport{}, err
+	}
+	return protection.Assess(in)
+}
+
+// read returns the inventory that a Restarter would have on a calm day.
+func (u Unmanaged) read(ctx context.Context) (*inventory, error) {
+	vms, err := u.Cloud.VMs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &inventory{now: clock.Now(ctx), canUnlock: true, asked: true}
+	s.Inventory = cloud.Inventory{Hosts: u.Hosts, VMs: vms, Details: map[int]oned.Details{}}
+	var ids []int
+	for _, vm := range vms {
+		ids = append(ids, vm.ID)
+	}
+	if err := s.ReadDetails(ctx, u.Cloud, ids); err != nil {
+		return nil, err
+	}
+	if s.rules, err = u.Cloud.GroupRules(ctx); err != nil {
+		return nil, err
+	}
+	for _, offer := range u.Hosts {
+		h := &host{Offer: offer, machine: power.Machine{Name: core.NodeName(offer.Name), State: power.Up}}
+		if !u.Silent[offer.ID] {
+			h.response = response{askedAt: s.now, domains: libvirt.Domains{}}
+		}
+		s.hosts = append(s.hosts, h)
+	}
+	s.Storage.Copied = map[int]vmstate.HostFiles{}
+	for _, vm := range ids { // keepone would keep a copy of them
+		s.Storage.Copied[vm] = vmstate.HostFiles{Variables: true, Kernel: true}
+	}
+	return s, nil
+}
+
+var errSilentHost = errors.New("the front-end can't log in there")
+
+func (u Unmanaged) reachUnlessSilent(name string) protection.Hypervisor {
+	for _, h := range u.Hosts {
+		if h.Name == name && u.Silent[h.ID] {
+			return libvirt.Host{Run: func(context.Context, ...string) ([]byte, error) { return nil, errSilentHost }}
+		}
+	}
+	return u.Reach(name)
+}
