@@ -111,12 +111,14 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 	if err != nil {
 		return nil, err
 	}
+	// No other cluster could decrypt the passwords. A stored document is valid, and a backup must not fail for it.
+	document, _ := config.HidePasswords(state.Document.Text)
 	return &backupRun{
 		server: s, by: c.Name, snapshots: ownSnapshots{s, c},
 		job: BackupJob{
 			Ceph: s.Jobs.Ceph, Volume: spec.Volume, Service: request.Service, Place: place, Prepare: request.Prepare, Full: request.Full,
 			FullAfter: request.FullAfter, Keep: request.Keep, Epoch: borrowedEpoch(state.Services[request.Service]),
-			NodeNumber: s.nodeNumber(&state, spec.Volume),
+			NodeNumber: s.nodeNumber(&state, spec.Volume), Document: document,
 		},
 	}, nil
 }

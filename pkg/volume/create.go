@@ -117,21 +117,40 @@ func (s *Server) fill(ctx context.Context, c requests.Caller, request CreateRequ
 	return err
 }
 
-// volumeJob returns the job for a request. It refuses a service that a node holds, because that
-// node may write to the volume.
+// jobOfStopped returns a job without an operation. It refuses a service that a node holds, because that node may write to the
+// volume.
+func (s *Server) jobOfStopped(state *core.State, name core.ServiceName) (Job, error) {
+	spec := state.Spec.Service(name)
+	switch g := state.Services[name].Grant; {
+	case spec == nil:
+		return Job{}, requests.NoService(name)
+	case g != nil && state.Nodes[g.Node].State == core.NodeDown:
+		return Job{}, api.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", name, g.Node)
+	case g != nil:
+		return Job{}, api.Refuse("service %q is held by %s: `keepone service stop %s` first", name, g.Node, name)
+	}
+	return Job{
+		Volume: worker.Volume{
+			Ceph: s.Jobs.Ceph, Spec: spec.Volume,
+			Mount:  filepath.Join(s.Jobs.Mounts, string(name)),
+			RunDir: release.Dir(s.Jobs.RunDir, name),
+		},
+		Limit: volumeTimeout, Epoch: state.Services[name].Epoch + 1, NodeNumber: s.nodeNumber(state, spec.Volume),
+	}, nil
+}
+
+// volumeJob returns the job for a request.
 func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 	state := s.Cluster.State()
+	job, err := s.jobOfStopped(&state, request.Service)
+	if err != nil {
+		return Job{}, err
+	}
 	spec := state.Spec.Service(request.Service)
 	service := state.Services[request.Service]
 	isCreate := !request.Claim && request.Adoption == "" && request.Restore == nil
 	hasSource := request.From != "" || request.Debian != ""
-	switch g := service.Grant; {
-	case spec == nil:
-		return Job{}, requests.NoService(request.Service)
-	case g != nil && state.Nodes[g.Node].State == core.NodeDown:
-		return Job{}, api.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", request.Service, g.Node)
-	case g != nil:
-		return Job{}, api.Refuse("service %q is held by %s: `keepone service stop %s` first", request.Service, g.Node, request.Service)
+	switch {
 	case request.Adoption != "" && !service.Stopped:
 		return Job{}, api.Refuse("service %q would start during its adoption: `keepone service stop %[1]s` first", request.Service)
 	case isCreate && (!hasSource || request.Size == 0):
@@ -140,14 +159,6 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 		return Job{}, api.Refuse("the cluster document has no [service.backup] for %s: specify the location of its backups with --from", request.Service)
 	case request.Size > 0 && request.Size < smallestXFS && spec.Volume.FS == "xfs":
 		return Job{}, api.Refuse("XFS needs a volume of %d MiB or more", smallestXFS>>20)
-	}
-	job := Job{
-		Volume: worker.Volume{
-			Ceph: s.Jobs.Ceph, Spec: spec.Volume,
-			Mount:  filepath.Join(s.Jobs.Mounts, string(request.Service)),
-			RunDir: release.Dir(s.Jobs.RunDir, request.Service),
-		},
-		Limit: volumeTimeout, Epoch: service.Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
 	}
 	switch {
 	case request.Claim:
@@ -171,7 +182,7 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 	return job, nil
 }
 
-// runVolumeJob runs the job, and adds its result to the history: the caller may be gone.
+// runVolumeJob runs the job of a request as an operation.
 func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, request CreateRequest, job Job, say func(string)) error {
 	what := fmt.Sprintf("create its volume of %d MiB from %s", request.Size>>20, cmp.Or(request.From, "Debian "+request.Debian))
 	if request.Claim {
@@ -191,8 +202,17 @@ func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, request Cr
 		return err
 	}
 	defer making.End()
-	s.Log.Info("volume job started", "service", string(request.Service), "what", what)
-	err = s.Jobs.Run(ctx, job, func(p JobProgress) {
+	err = s.runRecorded(ctx, request.Service, what, job, say)
+	if request.Restore != nil {
+		return restoreError(err)
+	}
+	return err
+}
+
+// runRecorded runs a job, and adds its result to the history, because the caller may be gone.
+func (s *Server) runRecorded(ctx context.Context, service core.ServiceName, what string, job Job, say func(string)) error {
+	s.Log.Info("volume job started", "service", string(service), "what", what)
+	err := s.Jobs.Run(ctx, job, func(p JobProgress) {
 		if p.Step != "" {
 			say(p.Step)
 		}
@@ -205,10 +225,7 @@ func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, request Cr
 	case err != nil:
 		outcome = "not done: " + err.Error()
 	}
-	s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: s.Node, Reason: what + ": " + outcome})
-	if request.Restore != nil {
-		return restoreError(err)
-	}
+	s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: service, Node: s.Node, Reason: what + ": " + outcome})
 	return err
 }
 

@@ -34,6 +34,7 @@ type Job struct {
 	Fill     *FillJob       `json:",omitempty"`
 	Complete *CompleteJob   `json:",omitempty"`
 	Restore  *backup.Wanted `json:",omitempty"`
+	Export   *ExportJob     `json:",omitempty"`
 	Grow     *GrowJob       `json:",omitempty"`
 	Snapshot *SnapshotJob   `json:",omitempty"`
 	Limit    time.Duration
@@ -73,6 +74,8 @@ type CompleteJob struct {
 	Adoption string
 	// Undone marks it as incomplete instead, permanently, because the old front-end runs again.
 	Undone bool `json:",omitempty"`
+	// Left does the same because the container runs without keepone.
+	Left bool `json:",omitempty"`
 }
 
 // JobProgress is one line of a volume job.
@@ -123,6 +126,8 @@ type BackupJob struct {
 	Full      bool // make a full backup in any case
 	FullAfter int  // number of incremental backups after which the next one is full
 	Keep      int  // number of full backups that are kept, with the incremental ones after each
+	// Document is the cluster document without passwords.
+	Document string `json:",omitempty"`
 	// TidyOnly makes no backup. It reports what an interrupted one has left.
 	TidyOnly bool       `json:",omitempty"`
 	Epoch    core.Epoch `json:",omitempty"` // at which it may take a LUN; 0 if a node holds the service

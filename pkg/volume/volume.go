@@ -50,6 +50,7 @@ func Register(d *feature.Daemon) {
 // Handle adds this feature's methods and work to the request server.
 func (s *Server) Handle() {
 	requests.Handle(s.Server, MethodCreate, api.AccessChange, s.changeVolume)
+	requests.Handle(s.Server, MethodExport, api.AccessChange, s.export)
 	requests.Handle(s.Server, MethodGrow, api.AccessChange, s.growVolume)
 	requests.Handle(s.Server, MethodTakeSnapshot, api.AccessChange, s.volumeSnapshot)
 	requests.Handle(s.Server, MethodListSnapshots, api.AccessRead, s.volumeSnapshots)

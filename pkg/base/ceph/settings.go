@@ -81,6 +81,17 @@ func (s Setting) Command() string {
 // Default returns Ceph's default.
 func (s Setting) Default() float64 { return defaults[s.Name] }
 
+// AppliedSettings returns the recommended settings that have exactly the recommended value.
+func (l Layout) AppliedSettings() []Setting {
+	var applied []Setting
+	for _, setting := range settings {
+		if l.value(setting.Name) == setting.Value {
+			applied = append(applied, setting)
+		}
+	}
+	return applied
+}
+
 // value returns a setting, or Ceph's default.
 func (l Layout) value(name string) float64 {
 	if v, err := strconv.ParseFloat(l.Settings[name], 64); err == nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/drive"
@@ -103,6 +104,15 @@ func (c Client) Monitors(ctx context.Context) ([]string, error) {
 		return nil, fmt.Errorf("query Ceph for its monitors: %w", err)
 	}
 	return parseMonitors(out)
+}
+
+// Blocklist returns the clients and addresses that Ceph refuses.
+func (c Client) Blocklist(ctx context.Context) ([]ceph.BlocklistEntry, error) {
+	out, err := c.ceph(ctx, "osd", "blocklist", "ls", "--format", "json")
+	if err != nil {
+		return nil, fmt.Errorf("query Ceph for its blocklist: %w", err)
+	}
+	return ceph.ParseBlocklist(out)
 }
 
 // Pools returns Ceph's pools.

@@ -27,6 +27,8 @@ func (u *Unit) CheckReplaceable(ctx context.Context) error {
 	case h == nil:
 	case h.Making == "":
 		return u.fail(fault.CodeImageExists, "has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/volumes.md, Volumes on a LUN")
+	case h.Adoption == storage.AdoptionLeft:
+		return u.fail(fault.CodeImageExists, "has a retired volume. %s", u.eraseAdvice())
 	case h.Started > 0: // I8: it has the only copy of what changed between the switch and the undo
 		return u.fail(fault.CodeImageExists, "has the volume of an undone adoption, with the changes since its switch. %s", u.eraseAdvice())
 	}
@@ -42,6 +44,8 @@ func (u *Unit) incomplete(h Header) error {
 	switch h.Adoption {
 	case "":
 		return u.fail(fault.CodeImageUnfinished, "is incomplete: a job began to fill it at %s. If that was interrupted, repeat its command", h.Making)
+	case storage.AdoptionLeft:
+		return u.fail(fault.CodeImageUnfinished, "%s", storage.LeftReason(h.Making))
 	case storage.AdoptionUndone:
 		return u.fail(fault.CodeImageUnfinished, "has the volume of an adoption that was undone at %s, and the old front-end runs again. %s", h.Making, u.eraseAdvice())
 	}
@@ -67,8 +71,17 @@ func (u *Unit) CompleteAdoption(ctx context.Context, adoption string, borrow fun
 // UndoAdoption marks the volume as one that no node starts, because the old front-end runs again. It needs what
 // CompleteAdoption needs.
 func (u *Unit) UndoAdoption(ctx context.Context, borrow func() error) error {
+	return u.retire(ctx, borrow, storage.AdoptionUndone)
+}
+
+// MarkLeft is UndoAdoption for a volume whose container runs without keepone.
+func (u *Unit) MarkLeft(ctx context.Context, borrow func() error) error {
+	return u.retire(ctx, borrow, storage.AdoptionLeft)
+}
+
+func (u *Unit) retire(ctx context.Context, borrow func() error, reason string) error {
 	return u.changeHeader(ctx, borrow, func(h *Header) (bool, error) {
-		h.Making, h.Adoption = time.Now().UTC().Format(time.RFC3339), storage.AdoptionUndone
+		h.Making, h.Adoption = time.Now().UTC().Format(time.RFC3339), reason
 		h.Rollback = "" // no start will execute it, and the block has no room for both
 		return true, nil
 	})

@@ -199,17 +199,13 @@ func (c *Conn) blocklisted() (map[string]time.Time, error) {
 }
 
 func parseBlocklist(out []byte) (map[string]time.Time, error) {
-	var entries []struct{ Addr, Until string }
-	if err := ceph.UnmarshalFirst(out, &entries); err != nil {
-		return nil, fmt.Errorf("read Ceph's blocklist: %w", err)
+	entries, err := ceph.ParseBlocklist(out) // an entry that it leaves out is renewed
+	if err != nil {
+		return nil, err
 	}
 	listed := map[string]time.Time{}
 	for _, e := range entries {
-		until, err := time.Parse("2006-01-02T15:04:05.999999-0700", e.Until)
-		if err != nil {
-			continue // unknown expiry: the entry is renewed
-		}
-		listed[normalizeAddress(e.Addr)] = until
+		listed[normalizeAddress(e.Address)] = e.Until
 	}
 	return listed, nil
 }

@@ -114,12 +114,17 @@ func (i *Image) Complete() error {
 }
 
 // Retire marks the image as that of an undone adoption, so that no node starts it.
-func (i *Image) Retire() error {
-	err := i.img.SetMetadata(adoptionKey, storage.AdoptionUndone)
+func (i *Image) Retire() error { return i.retire(storage.AdoptionUndone) }
+
+// MarkLeft is Retire for an image whose container runs without keepone.
+func (i *Image) MarkLeft() error { return i.retire(storage.AdoptionLeft) }
+
+func (i *Image) retire(reason string) error {
+	err := i.img.SetMetadata(adoptionKey, reason)
 	if err == nil {
 		err = i.img.SetMetadata(makingKey, time.Now().UTC().Format(time.RFC3339))
 	}
-	return classify(err, "mark image "+i.volume.Name()+" as that of an undone adoption")
+	return classify(err, "retire image "+i.volume.Name())
 }
 
 // Strangers lists all other clients that own or watch the image.

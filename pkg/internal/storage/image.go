@@ -40,6 +40,14 @@ func CopyReason(name string) string {
 // AdoptionUndone is Image.Adoption of a volume whose adoption was undone.
 const AdoptionUndone = "undone"
 
+// AdoptionLeft is Image.Adoption of a volume whose container runs without keepone.
+const AdoptionLeft = "left"
+
+// LeftReason returns why no node starts such a volume, without a subject.
+func LeftReason(since string) string {
+	return fmt.Sprintf("is retired since %s, because `keepone leave` has moved its container. If that command was interrupted, repeat it", since)
+}
+
 // Checked is the result of Check.
 type Checked struct {
 	// FixesBlocklist is true if the key may replace a blocklist entry that expires too soon with a permanent one.

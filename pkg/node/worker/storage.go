@@ -40,5 +40,11 @@ const CephTimeout = storage.CephTimeout
 // AdoptionUndone is the value of Image.Adoption after an adoption was undone.
 const AdoptionUndone = storage.AdoptionUndone
 
+// AdoptionLeft is the value of Image.Adoption after `keepone leave`.
+const AdoptionLeft = storage.AdoptionLeft
+
+// LeftReason returns why no node starts such a volume, without a subject.
+func LeftReason(since string) string { return storage.LeftReason(since) }
+
 // CopyReason returns the message for an image that is a mirror's read-only copy.
 func CopyReason(name string) string { return storage.CopyReason(name) }

@@ -16,6 +16,8 @@ import (
 func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) string {
 	name := svc.Volume.Name()
 	switch {
+	case image.Adoption == worker.AdoptionLeft:
+		return "image " + name + " " + worker.LeftReason(image.Making)
 	case image.Adoption == worker.AdoptionUndone:
 		return fmt.Sprintf("image %s is left over from an adoption that was undone, and the old front-end is running: `rbd rm %[1]s` removes it before another adoption. "+
 			"Without Ceph's admin key, add --id and keepone's Ceph user", name)

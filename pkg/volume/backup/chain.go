@@ -14,6 +14,10 @@ import (
 // Format is the version of the manifests and of the directory's layout.
 const Format = 1
 
+// MaxDocument is the size in bytes of the largest document that a manifest contains, as JSON. Every release reads such a manifest,
+// and it fits into an argument of `rbd` and `restic`.
+const MaxDocument = 40 << 10
+
 // Backup is the manifest of one backup. Its JSON is stored, see docs/dev/formats.md.
 type Backup struct {
 	Format    int              `json:"format"`
@@ -27,6 +31,8 @@ type Backup struct {
 	File      string           `json:"file"`
 	Size      uint64           `json:"size"`
 	SHA256    string           `json:"sha256"`
+	// Document is the cluster document without its passwords. It is empty in a backup of 0.4.4 or earlier, and above MaxDocument.
+	Document string `json:"document,omitempty"`
 
 	// Problem is why the backup can't be used.
 	Problem string `json:"-"`

@@ -152,6 +152,7 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 	said := time.Now()
 	written, err := dir.Write(ctx, backup.Backup{
 		Service: job.Service, Number: plan.Number, Time: answer.Taken, Snapshot: plan.Snapshot, Base: plan.Base, Image: job.Volume.Name(),
+		Document: h.document(),
 	}, func(ctx context.Context, w io.Writer) error {
 		err := source.export(ctx, plan, w)
 		if err != nil && ctx.Err() != nil {
@@ -175,6 +176,16 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 	}
 	h.taken = ""
 	return written, nil
+}
+
+// document returns the cluster document, or "" if it does not fit into a manifest.
+func (h *backupHelper) document() string {
+	encoded, _ := json.Marshal(h.job.Document) // a string can be encoded
+	if len(encoded) > backup.MaxDocument {
+		h.step("the cluster document exceeds %s, so the backup lacks it: save `keepone config show --document` yourself", terminal.Size(backup.MaxDocument))
+		return ""
+	}
+	return h.job.Document
 }
 
 // expire removes old backups. A failure does not affect the new backup.

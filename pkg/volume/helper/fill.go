@@ -131,6 +131,8 @@ func completeVolume(ctx context.Context, v worker.Volume, order volume.CompleteJ
 		switch {
 		case err != nil:
 			return err
+		case order.Left:
+			return onImage(control, v.Spec, (*rbd.Image).MarkLeft)
 		case order.Undone:
 			return onImage(control, v.Spec, (*rbd.Image).Retire)
 		case seen.Making == "": // by an earlier attempt

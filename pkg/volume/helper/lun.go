@@ -45,6 +45,8 @@ func (lunBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, repo
 			err = j.fillUntil(ctx, in, report)
 		case job.Complete != nil:
 			err = j.endAdoption(ctx)
+		case job.Export != nil:
+			err = j.export(ctx)
 		case job.Restore != nil:
 			err = j.restore(ctx)
 		case job.Claim != nil:

@@ -78,9 +78,14 @@ func (j lunJob) adoptionDevice(ctx context.Context) (string, error) {
 	if !j.unit.IsBegunBy(h, j.Fill.Adoption) {
 		return "", &worker.Failure{Code: worker.CodeBusy, Message: fmt.Sprintf("another job has changed LUN %s: repeat the command", j.Volume.Spec.Name())}
 	}
+	return j.attachChecked(ctx, *h)
+}
+
+// attachChecked returns the device with the volume's file system, after a check of that.
+func (j lunJob) attachChecked(ctx context.Context, h lun.Header) (string, error) {
 	device, err := j.unit.Attach(ctx, j.unit.JobDevice(), h.Size)
 	if err == nil && h.Group != "" {
-		device, err = j.unit.Thin(*h, j.unit.JobDevice(), device).Activate(ctx)
+		device, err = j.unit.Thin(h, j.unit.JobDevice(), device).Activate(ctx)
 	}
 	if err != nil {
 		return "", err
@@ -133,9 +138,12 @@ func syncWithin(mount string, timeout time.Duration) error {
 	}
 }
 
-// endAdoption marks the volume as complete, or as that of an undone adoption.
+// endAdoption marks the volume as complete, or retires it.
 func (j lunJob) endAdoption(ctx context.Context) error {
 	borrow := func() error { return j.borrow(ctx) }
+	if j.Complete.Left {
+		return j.unit.MarkLeft(ctx, borrow)
+	}
 	if j.Complete.Undone {
 		return j.unit.UndoAdoption(ctx, borrow)
 	}

@@ -30,6 +30,10 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, repo
 		err = fillUntil(ctx, in, job.Volume, *job.Fill, report)
 	case job.Complete != nil:
 		err = completeVolume(ctx, job.Volume, *job.Complete)
+	case job.Export != nil:
+		err = runWithin(ctx, job.Volume, shutdownTimeout, func(ctx context.Context, v worker.Volume) error {
+			return exportImage(ctx, v, *job.Export, report.step)
+		})
 	case job.Restore != nil:
 		err = restoreVolume(ctx, job.Volume, *job.Restore, report.step)
 	case job.Snapshot != nil:

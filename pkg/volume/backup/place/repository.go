@@ -87,7 +87,9 @@ func (r repository) inventory(ctx context.Context) (stored, error) {
 }
 
 // quote replaces commas, which restic takes for the end of a tag. A manifest has none in its strings.
-func quote(manifest []byte) string { return strings.ReplaceAll(string(manifest), ",", ";") }
+func quote(manifest []byte) string {
+	return strings.NewReplacer(",", ";", ";", `\u003b`).Replace(string(manifest)) // JSON has a semicolon only in a string
+}
 
 func unquote(tag string) []byte { return []byte(strings.ReplaceAll(tag, ";", ",")) }
 

@@ -1,0 +1,63 @@
+package volume
+
+import (
+	"context"
+	"path/filepath"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// MethodExport does a step of `keepone leave` with the volume of a stopped service: ExportRequest → op.Progress lines → nothing.
+const MethodExport = "volume-export"
+
+// ExportRequest copies a volume into a container of LXC, or retires the volume.
+type ExportRequest struct {
+	Service core.ServiceName
+	// Dir is a directory on this node. Its ExportedRoot is replaced, and it gets the file ExportedConfig.
+	Dir string
+	// Retire marks the volume instead, so that no node starts it again.
+	Retire bool `json:",omitempty"`
+}
+
+// The entries of ExportRequest.Dir. LXC can't start the container while its config has that name.
+const (
+	ExportedRoot   = "rootfs"
+	ExportedConfig = "config.new"
+)
+
+// ExportJob copies the files of a volume. It has no timeout, because it takes as long as the copy.
+type ExportJob struct {
+	Service core.ServiceSpec
+	Dir     string
+}
+
+// export continues if its caller disconnects.
+func (s *Server) export(ctx context.Context, c requests.Caller, request ExportRequest, send func(any) error) (struct{}, error) {
+	state := s.Cluster.State()
+	job, err := s.jobOfStopped(&state, request.Service)
+	switch {
+	case err != nil:
+		return struct{}{}, err
+	case !state.Services[request.Service].Stopped:
+		return struct{}{}, api.Refuse("service %q could start at any time: `keepone service stop %[1]s` first", request.Service)
+	case !filepath.IsAbs(request.Dir):
+		return struct{}{}, api.Refuse("%q is not an absolute path", request.Dir)
+	}
+	what := "copy its volume to " + request.Dir
+	if request.Retire {
+		what = "retire its volume, because the container has moved to " + request.Dir
+		job.Complete, job.Limit = &CompleteJob{Left: true}, completeTimeout
+	} else {
+		job.Export, job.Limit = &ExportJob{Service: *state.Spec.Service(request.Service), Dir: request.Dir}, 0
+	}
+	return requests.Detach(ctx, s.Server, requests.NewProgress(ctx, send).Say, func(ctx context.Context, say func(string)) (struct{}, error) {
+		copying, err := s.Begin(ctx, c.Name, core.OperationBackup, request.Service, "")
+		if err != nil {
+			return struct{}{}, err
+		}
+		defer copying.End()
+		return struct{}{}, s.runRecorded(ctx, request.Service, what+", requested by "+c.Name, job, say)
+	})
+}

@@ -1,0 +1,118 @@
+//go:build cgo
+
+package helper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
+	"github.com/keepone-ha/keepone/pkg/drive/lun"
+	"github.com/keepone-ha/keepone/pkg/drive/lxc"
+	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// exportTimeout is far more than the copy of a front-end with its datastores takes.
+const exportTimeout = 24 * time.Hour
+
+// exportImage copies the files of an image while it holds the image's lock.
+func exportImage(ctx context.Context, v worker.Volume, order volume.ExportJob, step func(string, ...any)) error {
+	control, err := rbd.Control(v.Ceph)
+	if err != nil {
+		return err
+	}
+	defer control.Close()
+	seen, err := control.Inspect(v.Spec)
+	if err != nil {
+		return err
+	}
+	if err := checkExportable(v, seen.Making, seen.Adoption, seen.Rollback); err != nil {
+		return err
+	}
+	data, err := rbd.Data(v.Ceph)
+	if err != nil {
+		return err
+	}
+	holder, err := data.Hold(v.Spec)
+	if err != nil {
+		return err
+	}
+	if err = holder.Lock(ctx); err == nil {
+		const isNew = false
+		err = useVolume(ctx, v, holder, isNew, step, func(mount string) error { return exportFiles(ctx, mount, order, step) })
+	}
+	return errors.Join(err, holder.Close())
+}
+
+// export copies the files of a LUN while it holds the reservation.
+func (j lunJob) export(ctx context.Context) error {
+	if err := errors.Join(os.MkdirAll(j.Volume.RunDir, 0o700), j.borrow(ctx)); err != nil {
+		return err
+	}
+	h, err := j.unit.Content(ctx)
+	if err != nil {
+		return err
+	}
+	if h == nil {
+		return &worker.Failure{Code: worker.CodeImageMissing, Message: fmt.Sprintf("LUN %s is empty", j.Volume.Spec.Name())}
+	}
+	if err := checkExportable(j.Volume, h.Making, h.Adoption, h.Rollback); err != nil {
+		return err
+	}
+	device, err := j.attachChecked(ctx, *h)
+	if err == nil {
+		err = mounted(ctx, device, j.adoptionDir(), j.Volume.Spec.FS, func(mount string) error { return exportFiles(ctx, mount, *j.Export, j.step) })
+	}
+	return errors.Join(err, lun.Remove(context.WithoutCancel(ctx), j.unit.JobDevice()))
+}
+
+// checkExportable refuses a volume whose files are not those that the service would start with.
+func checkExportable(v worker.Volume, making, adoption, rollback string) error {
+	switch {
+	case making != "" && adoption != worker.AdoptionLeft:
+		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s is incomplete: see `keepone status`", v.Spec.Name())}
+	case rollback != "":
+		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s has an unfinished rollback: start the service first", v.Spec.Name())}
+	}
+	return nil
+}
+
+// exportFiles copies a mounted volume. It writes the config last, when all files are on the disk.
+func exportFiles(ctx context.Context, mount string, order volume.ExportJob, step func(string, ...any)) error {
+	own, err := os.ReadFile(filepath.Join(mount, "config"))
+	if err != nil {
+		return fmt.Errorf("read the container's config: %w", err)
+	}
+	config, err := lxc.StandaloneConfig(string(own), order.Service, order.Dir)
+	if err != nil {
+		return err
+	}
+	root, configFile := filepath.Join(order.Dir, volume.ExportedRoot), filepath.Join(order.Dir, volume.ExportedConfig)
+	if err := errors.Join(os.RemoveAll(configFile), os.RemoveAll(root)); err != nil {
+		return fmt.Errorf("remove an earlier copy: %w", err)
+	}
+	source, err := blockfs.UsageOf(ctx, mount)
+	if err != nil {
+		return err
+	}
+	step("copy %s to %s", terminal.Size(source.Used), root)
+	ctx, cancel := context.WithTimeout(ctx, exportTimeout)
+	defer cancel()
+	// With --preserve=xattr, cp fails if it can't copy an attribute, such as the capabilities of a program.
+	if _, err := drive.Run(ctx, "cp", "--archive", "--preserve=xattr", "--no-target-directory", filepath.Join(mount, "rootfs"), root); err != nil {
+		return errors.Join(fmt.Errorf("copy the container: %w", err), os.RemoveAll(root)) // it may have filled the node's disk
+	}
+	if err := syncMount(root); err != nil {
+		return fmt.Errorf("flush %s: %w", root, err)
+	}
+	return atomicfile.Write(configFile, []byte(config), 0o640)
+}
