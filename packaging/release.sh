@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds the files of a release in build/release: release.sh TAG, such as v0.5.0. They are the package, the notes and
-# SHA256SUMS. The package is built twice, in two clones of the tag with empty build caches, and both must be identical.
+# Builds the files of a release in build/release: release.sh TAG, such as v0.5.0. They are the package, its static
+# command line for `keepone assess`, the notes and SHA256SUMS.
+# The package is built twice, in two clones of the tag with empty build caches, and both must be identical.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 fail() {
@@ -53,6 +54,9 @@ fi
 mkdir -p build/release
 cp "${packages[0]}" build/release/
 printf '# keepone %s\n%s\n\nBuilt from commit %s with %s on Debian 12.\n' "$version" "$notes" "$commit" "$(go env GOVERSION)" >build/release/NOTES.md
-(cd build/release && sha256sum -- *.deb >SHA256SUMS)
+dpkg-deb --extract "${packages[0]}" "$work/files"
+install "$work/files/usr/sbin/keepone" "build/release/keepone-linux-$(dpkg-deb --field "${packages[0]}" Architecture)"
+install -m 644 "$work/files/usr/share/doc/keepone"/third-party-notices.txt* build/release/
+(cd build/release && sha256sum -- *.deb keepone-linux-* third-party-notices.txt* >SHA256SUMS)
 echo "both builds are identical"
 ls -d build/release/*

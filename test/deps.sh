@@ -47,6 +47,7 @@ lab=(
 	crmsh pcs                                             # the shells of Pacemaker
 	"${fence_agents[@]}" psmisc rbd-fuse                  # the stock stack's agents, what they call, and its block device without krbd
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines
+	ansible-core python3-apt                              # installs a cluster with the role in packaging/
 	libfaketime                                           # their slow motion
 )
 packaging=(debhelper lintian apt-utils gpg) # the package, its checks, and its repository

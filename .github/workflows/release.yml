@@ -37,4 +37,4 @@ jobs:
           GH_REPO: ${{ github.repository }}
         run: |
           sha256sum --check SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --verify-tag --title "keepone ${GITHUB_REF_NAME#v}" --notes-file NOTES.md ./*.deb SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --verify-tag --title "keepone ${GITHUB_REF_NAME#v}" --notes-file NOTES.md ./*.deb keepone-linux-* third-party-notices.txt* SHA256SUMS

@@ -53,6 +53,7 @@ mv "$pages/keepone.fish" "$root/usr/share/fish/vendor_completions.d/"
 packaging/deb/docs.sh . "$root/usr/share/doc/keepone"
 cp packaging/deb/{answers,cluster}.toml "$root/usr/share/doc/keepone/examples/"
 install -D -m 644 -t "$root/usr/share/keepone/monitoring" packaging/monitoring/keepone.{rules.yml,dashboard.json}
+cp -r packaging/ansible "$root/usr/share/keepone/"
 
 debian=$work/debian
 mkdir -p "$debian"

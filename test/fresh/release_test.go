@@ -22,6 +22,11 @@ func release(t *testing.T, changed map[string]string, command string) (string, e
 	m.write("Makefile", "deb packages:\n\tmkdir -p build/bookworm\n\tsh contents | tee build/keepone_1.2.3_all.deb build/bookworm/keepone_1.2.3_all.deb\n")
 	m.write("contents", "echo tagged")
 	m.write("bin/go", "#!/bin/sh\necho go1.99.0\n")
+	m.write("bin/dpkg-deb", `#!/bin/sh
+[ "$1" = --extract ] || exec echo amd64
+mkdir -p "$3/usr/sbin" "$3/usr/share/doc/keepone"
+cp "$2" "$3/usr/sbin/keepone" && echo licences >"$3/usr/share/doc/keepone/third-party-notices.txt"
+`)
 	for name, text := range changed {
 		m.write(name, text)
 	}
@@ -35,7 +40,7 @@ func release(t *testing.T, changed map[string]string, command string) (string, e
 
 func TestReleaseContainsOnlyWhatIsTagged(t *testing.T) {
 	out, err := release(t, nil, "echo echo edited >contents && packaging/release.sh v1.2.3 && cd build/release && sha256sum -c SHA256SUMS && cat *.deb NOTES.md")
-	const want = "keepone_1.2.3_all.deb: OK\ntagged\n# keepone 1.2.3\n\n- New.\n\nBuilt from commit "
+	const want = "keepone_1.2.3_all.deb: OK\nkeepone-linux-amd64: OK\nthird-party-notices.txt: OK\ntagged\n# keepone 1.2.3\n\n- New.\n\nBuilt from commit "
 	if err != nil || !strings.Contains(out, want) {
 		t.Errorf("got %v, want %q in:\n%s", err, want, out)
 	}

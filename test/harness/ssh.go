@@ -78,25 +78,34 @@ func (c *Cluster) TrustFirst(ctx context.Context) error {
 	return nil
 }
 
-// InstallKeepone installs a package with the programs of this build on one node. The package is made
+// BuildPackage writes a package with the programs of this build to one node, and returns its path there. The package is made
 // like a real one, and has no units.
-func InstallKeepone(ctx context.Context, l *lab.Lab, n *lab.Node) error {
+func BuildPackage(ctx context.Context, l *lab.Lab, n *lab.Node) (string, error) {
 	tree := filepath.Join(l.Work, "package")
 	for _, program := range []string{"keepone", "keeponed", "keepone-guard"} {
 		text, err := os.ReadFile(filepath.Join(l.BinDir, program))
 		if err != nil {
-			return err
+			return "", err
 		}
 		if err := errors.Join(os.MkdirAll(filepath.Join(tree, "usr/sbin"), 0o755), os.WriteFile(filepath.Join(tree, "usr/sbin", program), text, 0o755)); err != nil {
-			return err
+			return "", err
 		}
 	}
 	control := "Package: keepone\nVersion: 1.0\nArchitecture: amd64\nMaintainer: lab <lab@localhost>\nDepends: e2fsprogs\nDescription: programs of this build\n"
 	if err := errors.Join(os.MkdirAll(filepath.Join(tree, "DEBIAN"), 0o755), os.WriteFile(filepath.Join(tree, "DEBIAN/control"), []byte(control), 0o644)); err != nil {
-		return err
+		return "", err
 	}
 	const inside = "/var/lib/lxc/keepone.deb"
 	if _, err := lab.RunTool(ctx, "env", "TMPDIR="+l.Work, "dpkg-deb", "--root-owner-group", "-Znone", "--build", tree, n.Path(inside)); err != nil {
+		return "", err
+	}
+	return inside, nil
+}
+
+// InstallKeepone installs the package of BuildPackage on one node.
+func InstallKeepone(ctx context.Context, l *lab.Lab, n *lab.Node) error {
+	inside, err := BuildPackage(ctx, l, n)
+	if err != nil {
 		return err
 	}
 	out, err := n.Exec(ctx, "dpkg", "--install", inside)

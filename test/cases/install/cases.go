@@ -15,5 +15,6 @@ func Cases() []lab.Case {
 		harness.EmptyLab{NoCeph: true}.Case("bad/old-snapshot", oldSnapshot),
 		harness.EmptyLab{Nodes: 1}.Case("first-evening/init", firstEvening),
 		harness.EmptyLab{NoCeph: true, Prepare: harness.GetSSHServer}.Case("join/ssh", joinOverSSH),
+		harness.EmptyLab{Prepare: prepareAnsible}.Case("ansible/install", installWithAnsible),
 	}
 }
