@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/cmd/internal/assess"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -23,7 +24,7 @@ var outputs = map[string]any{
 	"notify list": notify.Targets{}, "opennebula setup": opennebula.SetupChecks{}, "opennebula reconcile": opennebula.Repairs{},
 	"explain": report.Explanation{}, "history --summary": availability.Summary{}, "power status": planned.PowerReport{},
 	"roll status": planned.RollReport{}, "vm list": opennebula.VMList{}, "host list": opennebula.HostList{},
-	"history --incidents": notify.IncidentList{},
+	"history --incidents": notify.IncidentList{}, "assess": assess.Report{},
 }
 
 // TestReleasedFields keeps the JSON fields of the released versions, with their types.

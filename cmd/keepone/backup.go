@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -63,7 +65,7 @@ func volumeBackupCommand(c *console.Console) *cobra.Command {
 	cmd.Flags().BoolVar(&request.Full, "full", false, "create a full backup instead of an incremental one")
 	cmd.Flags().IntVar(&request.FullAfter, "full-after", backup.DefaultPolicy.FullAfter, "`number` of incremental backups between two full ones")
 	cmd.Flags().IntVar(&request.Keep, "keep", backup.DefaultPolicy.Keep, "`number` of full backups to keep, each with its incremental backups")
-	cmd.AddCommand(volumeBackupListCommand(c))
+	cmd.AddCommand(volumeBackupListCommand(c), volumeBackupDocumentCommand(c))
 	return cmd
 }
 
@@ -113,19 +115,9 @@ func volumeBackupListCommand(c *console.Console) *cobra.Command {
 		Annotations: map[string]string{likelyFlag: "to"},
 		Example:     "keepone volume backup list --to /mnt/nas/keepone",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		if err := completePlace(&from, "--to"); err != nil {
-			return result{}, console.WrongUsage(err)
-		}
-		node, _ := c.NodeSettingsOrDefaults()
-		store, err := place.Open(cmd.Context(), from, cephcli.Client{
-			Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, monhost.File),
-		})
-		var lists []backup.List
-		if err == nil {
-			lists, err = store.All(cmd.Context())
-		}
+		lists, err := readBackups(cmd.Context(), c, from)
 		if err != nil {
-			return result{}, errors.New(place.Explain(from, err))
+			return result{}, err
 		}
 		found := volume.NewBackupList(lists)
 		return result{
@@ -133,6 +125,54 @@ func volumeBackupListCommand(c *console.Console) *cobra.Command {
 			text: func(w io.Writer, s terminal.Style) error { return volume.BackupsText(w, found, s) },
 		}, nil
 	})
+	placeFlags(cmd, &from, "to")
+	return cmd
+}
+
+// readBackups returns the backups of each service at the destination of --to. It needs no cluster.
+func readBackups(ctx context.Context, c *console.Console, from core.BackupPlace) ([]backup.List, error) {
+	if err := completePlace(&from, "--to"); err != nil {
+		return nil, console.WrongUsage(err)
+	}
+	node, _ := c.NodeSettingsOrDefaults()
+	store, err := place.Open(ctx, from, cephcli.Client{
+		Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, monhost.File),
+	})
+	var lists []backup.List
+	if err == nil {
+		lists, err = store.All(ctx)
+	}
+	if err != nil {
+		return nil, errors.New(place.Explain(from, err))
+	}
+	return lists, nil
+}
+
+func volumeBackupDocumentCommand(c *console.Console) *cobra.Command {
+	var from core.BackupPlace
+	cmd := &cobra.Command{
+		Use:   "document",
+		Short: "Print the cluster document from the newest backup",
+		Long: "Reads only the destination, so it works without a cluster. The document contains \"sealed:hidden\" in place of each password. " +
+			"Replace those by the passwords, and pass the file to `keepone init --config`.",
+		Args:        cobra.NoArgs,
+		Annotations: map[string]string{likelyFlag: "to"},
+		Example:     "keepone volume backup document --to /mnt/nas/keepone > cluster.toml",
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		lists, err := readBackups(cmd.Context(), c, from)
+		if err != nil {
+			return err
+		}
+		all := slices.DeleteFunc(slices.Concat(lists...), func(b backup.Backup) bool { return b.Document == "" })
+		if len(all) == 0 {
+			return errors.New("no backup there contains a cluster document. Backups of keepone 0.4.4 and earlier have none")
+		}
+		newest := slices.MaxFunc(all, func(a, b backup.Backup) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Number, b.Number)) })
+		fmt.Fprintln(c.Out, strings.TrimRight(newest.Document, "\n"))
+		c.Notice("This is the document of %s, from backup %d of %s. Enter its passwords again.", terminal.WallTime(newest.Time), newest.Number, newest.Service)
+		return nil
+	}
 	placeFlags(cmd, &from, "to")
 	return cmd
 }
@@ -169,6 +209,7 @@ func volumeRestoreCommand(c *console.Console) *cobra.Command {
 		if err := c.CallAndFollow(cmd.Context(), volume.MethodCreate, request, nil); err != nil {
 			return err
 		}
+		c.AwaitCandidate(cmd.Context(), request.Service)
 		c.Printf("Done: the volume of %s is restored. keepone starts the service, unless it was stopped.\n", args[0])
 		return nil
 	}

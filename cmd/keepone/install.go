@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/cmd/internal/leave"
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
@@ -188,7 +189,7 @@ func cephRotateKeyCommand(c *console.Console) *cobra.Command {
 
 func cephSetupCommand(c *console.Console) *cobra.Command {
 	var o cephsetup.Options
-	var check bool
+	var check, remove bool
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Print or check the Ceph user and settings for a fast failover",
@@ -196,10 +197,20 @@ func cephSetupCommand(c *console.Console) *cobra.Command {
 			"contains settings that make Ceph recover sooner from the loss of a node, each with its benefit and risk. Review the " +
 			"script, then run it on a machine that has Ceph's admin key. The command itself changes nothing.\n\n" +
 			"With --check it tests the permissions of this node's key, and lists recommended settings that are missing from Ceph's " +
-			"configuration database. The exit code is 1 if a cap is missing.",
+			"configuration database. The exit code is 1 if a cap is missing.\n\n" +
+			"With --remove the script removes keepone's user, settings and blocklist entries. All services must be stopped, or have left.",
 		Example: "keepone ceph setup > ceph.sh\nkeepone ceph setup --document cluster.toml > ceph.sh\nkeepone ceph setup --check",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := atMostOneFlag(cmd, "remove", "check"); err != nil {
+			return err
+		}
+		if remove && (o.Document != "" || len(o.Pools) > 0) {
+			return console.WrongUsage(errors.New("--remove uses the current document: omit --document and --pool"))
+		}
+		if remove {
+			return leave.PrintCephRemoval(cmd.Context(), c)
+		}
 		if !check {
 			if snapshot, err := c.Snapshot(cmd.Context()); err == nil { // there may be no cluster yet
 				o.ReadPools = opennebula.Pools(&snapshot.State)
@@ -215,5 +226,6 @@ func cephSetupCommand(c *console.Console) *cobra.Command {
 	flags.StringVar(&o.Document, "document", "", "use the cluster document in this `file`, - for standard input (default: the current document)")
 	flags.StringArrayVar(&o.Pools, "pool", nil, "`name` of an additional pool for images, or POOL/NAMESPACE; may be repeated")
 	flags.BoolVar(&check, "check", false, "check the caps and settings")
+	flags.BoolVar(&remove, "remove", false, "print a script that removes keepone from Ceph")
 	return cmd
 }

@@ -78,6 +78,7 @@ func rootCommand(c *console.Console) *cobra.Command {
 		doctorCommand(c),
 		whatIfCommand(c),
 		vmCommand(c),
+		supportBundleCommand(c),
 	)
 	addGroup(root, groupOperate, "Operate services and nodes:",
 		serviceCommand(c),
@@ -95,6 +96,7 @@ func rootCommand(c *console.Console) *cobra.Command {
 		unmuteCommand(c),
 	)
 	addGroup(root, groupConfigure, "Install and configure the cluster:",
+		assessCommand(c),
 		initCommand(c),
 		joinCommand(c),
 		adoptCommand(c),
@@ -111,6 +113,7 @@ func rootCommand(c *console.Console) *cobra.Command {
 		upgradeCommand(c),
 		recoverCommand(c),
 		resetCommand(c),
+		leaveCommand(c),
 	)
 	root.SetHelpCommandGroupID(groupInspect)
 	root.SetCompletionCommandGroupID(groupConfigure)

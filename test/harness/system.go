@@ -29,7 +29,7 @@ func PrepareSystem(ctx context.Context, host *lab.Host, work string) error {
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
 		return lab.Skip("mmdebstrap is not installed: test/deps.sh")
 	}
-	root, err := lab.DebianSystem(ctx, host.Stdio.Out, "openssh-server", "rsync", "iproute2", "procps", "mariadb-server", "libcap2-bin", "acl", "attr")
+	root, err := lab.DebianSystem(ctx, host.Stdio.Out, "openssh-server", "rsync", "iproute2", "procps", "mariadb-server", "libcap2-bin", "acl", "attr", "sudo")
 	if err != nil {
 		return err
 	}

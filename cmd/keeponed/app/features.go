@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	support "github.com/keepone-ha/keepone/cmd/internal/support/server"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -15,6 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -31,6 +33,7 @@ var registered = []func(*feature.Daemon){
 	availability.Register,
 	steward.Register,
 	cephsetup.Register,
+	support.Register,
 }
 
 // register lets each feature add its part. The replica and the request server must exist.
@@ -48,6 +51,7 @@ func (a *App) register() feature.Offers {
 				return a.checks.surveys.do(ctx, a.file.Name, a.checks.checker.Ceph)
 			},
 			AskCeph:   func(ctx context.Context, r worker.Request) (worker.Response, error) { return a.checks.ceph.Ask(ctx, r) },
+			TimeBMCs:  func(ctx context.Context) []readiness.BMCTimes { return a.checks.bmcs.Time(ctx) },
 			DecideNow: func() { wake(a.decideNow) }, ReportNow: func() { wake(a.reportNow) },
 		},
 	}

@@ -76,6 +76,7 @@ type Cluster struct {
 	VerifyQuorum func(context.Context) error
 	Survey       func(context.Context) (op.Ceph, error) // queries Ceph's layout
 	AskCeph      func(context.Context, worker.Request) (worker.Response, error)
+	TimeBMCs     func(context.Context) []readiness.BMCTimes
 	DecideNow    func() // wakes the leader's loop
 	ReportNow    func() // sends this node's report to the leader
 }

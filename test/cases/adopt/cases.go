@@ -20,6 +20,8 @@ func Cases() []lab.Case {
 		machine.Case("adopt/ordinary", adoptOrdinary),
 		machine.Case("adopt/mariadb", adoptMariaDB),
 		machine.Case("adopt/two-gib", adoptTwoGiB),
+		machine.Case("assess/machine", assessMachine),
+		machine.Case("leave/adopted", adoptAndLeave),
 		zone.Case("adopt/zone", adoptZone),
 		zone.Case("adopt/zone-node-cut", func(ctx context.Context, s *adoptSite) error { return s.cutEachStep(ctx, stepsOfCopy, s.cutNodeAt) }),
 		zone.Case("adopt/zone-server-cut", func(ctx context.Context, s *adoptSite) error {

@@ -38,6 +38,7 @@ func Cases() []lab.Case {
 		cloud.Setup{}.Case("guests/placement", placementOfGuests),
 		cloud.Setup{}.Case("guests/states", guestsInEachState),
 		cloud.Setup{}.Case("guests/protection", protectionOfGuests),
+		cloud.Setup{Converged: true}.Case("assess/cloud", assessCloud),
 		cloud.Setup{Real: true}.Case("guests/unknown-parts", unknownParts),
 		cloud.Setup{}.Case("guests/disaster-quorum", quorumLostPermanently),
 		cloud.Setup{}.Case("guests/disaster-all-nodes", allNodesLost),

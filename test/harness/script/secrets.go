@@ -170,6 +170,11 @@ func noSecrets(processes *shown) func(context.Context, *harness.Cluster) error {
 				return err
 			}
 		}
+		// The search below reads all files in the nodes' /tmp.
+		bundle := "cd /tmp && " + c.Program() + " support-bundle bundle.tar.gz && tar -xzf bundle.tar.gz && test -s keepone-support-*/cluster.toml"
+		if _, err := harness.Sh(ctx, c.AnyUp(), bundle); err != nil {
+			return fmt.Errorf("unpack a support bundle: %w", err)
+		}
 		for _, n := range c.Nodes() { // the container of the operator's own service has the password
 			if err := os.Remove(n.Path(harness.FrontendTar)); err != nil && !os.IsNotExist(err) {
 				return fmt.Errorf("remove the front-end's tarball: %w", err)

@@ -17,7 +17,7 @@ var datastores = fmt.Sprintf("<DATASTORE_POOL>"+
 	"<TEMPLATE><SHARED><![CDATA[NO]]></SHARED></TEMPLATE></DATASTORE>"+
 	"<DATASTORE><ID>%d</ID><NAME>ceph_system</NAME><TM_MAD><![CDATA[ceph]]></TM_MAD><TYPE>1</TYPE><STATE>0</STATE>"+
 	"<TEMPLATE><SHARED><![CDATA[YES]]></SHARED><POOL_NAME><![CDATA[%s]]></POOL_NAME>"+
-	"<BRIDGE_LIST><![CDATA[192.0.2.1 192.0.2.2]]></BRIDGE_LIST></TEMPLATE></DATASTORE>"+
+	"<CEPH_USER><![CDATA[libvirt]]></CEPH_USER><BRIDGE_LIST><![CDATA[192.0.2.1 192.0.2.2]]></BRIDGE_LIST></TEMPLATE></DATASTORE>"+
 	"</DATASTORE_POOL>", localDatastore, sharedDatastore, guestPool)
 
 // datastoreOf returns the datastore of a manual deployment. If the call names none, oned takes the system

@@ -1,0 +1,101 @@
+package leave
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// spareBytes stay free on the node, whose Raft log or Ceph monitor may be on the same file system.
+const spareBytes = 1 << 30
+
+// check returns why the service can't leave now. It changes nothing.
+func (d departure) check(snapshot op.Snapshot) error {
+	state := &snapshot.State
+	spec := state.Spec.Service(d.Service)
+	if spec == nil {
+		return fmt.Errorf("there is no service %q: `keepone service list` shows them", d.Service)
+	}
+	mark, _ := os.ReadFile(filepath.Join(d.dir, markFile)) // without it, the directory is somebody else's
+	hasBegun := string(mark) == d.mark(state)
+	isRunning := state.Services[d.Service].Grant != nil
+	switch {
+	case !hasBegun && d.hasEntries():
+		return fmt.Errorf("%s exists already: move it away, or choose another directory with --path", d.dir)
+	case d.has("config") && isRunning:
+		return fmt.Errorf("%s is from an earlier `keepone leave`, and keepone runs the service again: delete that container first", d.dir)
+	case d.has("config"):
+		return nil
+	case !snapshot.Facts.Quorum:
+		return errors.New("the cluster has no quorum: see `keepone status`")
+	case !isRunning && !hasBegun && d.removesHooks(state):
+		return fmt.Errorf("%s is not running, so keepone can't remove its hook from OpenNebula: start it first, or add --keep-hooks", d.Service)
+	}
+	if _, err := net.InterfaceByName(spec.Network.Bridge); err != nil && spec.Network.Bridge != "" {
+		return fmt.Errorf("this node has no bridge %s: run the command on a node that can run the service", spec.Network.Bridge)
+	}
+	if err := checkCloud(state); err != nil {
+		return err
+	}
+	return d.checkShares(snapshot, *spec)
+}
+
+func (d departure) hasEntries() bool {
+	entries, err := os.ReadDir(d.dir)
+	return len(entries) > 0 || (err != nil && d.has("."))
+}
+
+// removesHooks reports whether the service is a front-end from which keepone is to remove itself.
+func (d departure) removesHooks(s *core.State) bool {
+	hasUser := func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" } // a snapshot has no passwords
+	return !d.KeepHooks && slices.ContainsFunc(s.Spec.Service(d.Service).Probes, hasUser)
+}
+
+// checkCloud refuses while a host is cut off from Ceph, because only keepone can release it safely.
+func checkCloud(s *core.State) error {
+	for _, machine := range s.Spec.Machines() {
+		if opennebula.StorageFenceOf(s, machine.Name).IsActive() {
+			return fmt.Errorf("%s is cut off from Ceph, and only keepone can release it safely: see `keepone status`", machine.Name)
+		}
+	}
+	return nil
+}
+
+func (d departure) checkShares(snapshot op.Snapshot, spec core.ServiceSpec) error {
+	for _, share := range spec.Shares {
+		if state, _ := volume.ShareStateOn(snapshot.Facts, snapshot.Facts.Self, spec.Name, share); state.Problem != "" && !share.Optional {
+			return fmt.Errorf("on this node, %s", state.Problem)
+		}
+	}
+	return d.checkSpace(snapshot)
+}
+
+// checkSpace compares with the usage that the holder reports. Without a holder, only the copy can find out.
+func (d departure) checkSpace(snapshot op.Snapshot) error {
+	var disk unix.Statfs_t
+	if err := unix.Statfs(d.Path, &disk); err != nil {
+		return fmt.Errorf("read %s: %w", d.Path, err)
+	}
+	free := disk.Bavail * uint64(disk.Bsize)
+	grant := snapshot.State.Services[d.Service].Grant
+	if grant == nil {
+		return nil
+	}
+	use := volume.OwnUse.Of(snapshot.Facts.Own[grant.Node].Extra)[d.Service]
+	if free < use.Used+spareBytes && !d.has(volume.ExportedRoot) {
+		return fmt.Errorf("%s has %s free, and needs %s: free some space, or choose another directory with --path",
+			d.Path, terminal.Size(free), terminal.Size(use.Used+spareBytes))
+	}
+	return nil
+}

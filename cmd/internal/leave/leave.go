@@ -1,0 +1,200 @@
+// Package leave turns the container of a service into a plain container of LXC on this node.
+//
+// I1: the container can't start before the volume is retired, because it has no config until then. I8: the copy is used only
+// if the service has not run since the copy began.
+package leave
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// DefaultPath is the directory whose containers LXC starts when the machine boots.
+const DefaultPath = "/var/lib/lxc"
+
+const (
+	// markFile marks a directory that this command has created. It contains the names of the cluster and the service.
+	markFile = "left-keepone"
+	// lxcTimeout is the timeout for a command of LXC.
+	lxcTimeout = 2 * time.Minute
+)
+
+// Options are the argument and the options of `keepone leave`.
+type Options struct {
+	Service   core.ServiceName
+	Path      string // directory of LXC's containers
+	KeepHooks bool   // don't remove keepone from OpenNebula, which may not respond
+}
+
+// departure is one run of the command.
+type departure struct {
+	Options
+	c   *console.Console
+	dir string // of the container
+}
+
+// Run moves the container, or continues an interrupted move.
+func Run(ctx context.Context, c *console.Console, o Options) error {
+	if os.Geteuid() != 0 {
+		return fmt.Errorf("%w: run keepone leave as root", console.ErrRefused)
+	}
+	snapshot, err := c.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	d := departure{Options: o, c: c, dir: filepath.Join(o.Path, string(o.Service))}
+	if err := d.check(snapshot); err != nil {
+		return fmt.Errorf("%w: %w", console.ErrRefused, err)
+	}
+	unlock, err := lock(o.Path)
+	if err != nil {
+		return fmt.Errorf("%w: %w", console.ErrRefused, err)
+	}
+	defer unlock()
+	if !d.has("config") {
+		if err := d.move(ctx, snapshot); err != nil {
+			return err
+		}
+	}
+	if err := d.start(ctx); err != nil {
+		return fmt.Errorf("%w: the container is in %s, but does not start: %w. `%s` shows why", console.ErrFailed, d.dir, err, d.lxcLine("lxc-start --foreground"))
+	}
+	c.Printf("Done: %s is a plain LXC container on %s, and keepone can't start its volume again. Nothing restarts it or the VMs if a machine fails.\n\n"+
+		"`%s` opens a shell in it. To remove the rest of keepone, see \"Uninstall\" in /usr/share/doc/keepone/installation.md.\n",
+		o.Service, snapshot.Facts.Self, d.lxcLine("lxc-attach"))
+	if o.Path != DefaultPath {
+		c.Notice("At boot, LXC starts only the containers in its lxc.lxcpath. Set that to %s in /etc/lxc/lxc.conf.", o.Path)
+	}
+	return nil
+}
+
+func (d departure) has(name string) bool {
+	_, err := os.Lstat(filepath.Join(d.dir, name))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+func (d departure) mark(s *core.State) string {
+	return fmt.Sprintf("%s/%s\n", s.Spec.Cluster, d.Service)
+}
+
+// lock keeps a second command from replacing the copy of the first.
+func lock(path string) (unlock func(), err error) {
+	dir, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return nil, errors.Join(errors.New("another `keepone leave` is running on this node"), dir.Close())
+	}
+	return func() { _ = dir.Close() }, nil
+}
+
+// move does everything but the start of the container.
+func (d departure) move(ctx context.Context, before op.Snapshot) error {
+	if err := d.c.Confirm(ctx, fmt.Sprintf("%s stops, and is copied to %s on %s. It is unavailable during the copy, and VMs keep running. Afterwards it runs "+
+		"there without keepone: neither it nor the VMs are restarted after a failure.", d.Service, d.dir, before.Facts.Self)); err != nil {
+		return err
+	}
+	wasRunning := before.State.Services[d.Service].Grant != nil
+	if wasRunning && d.removesHooks(&before.State) {
+		if err := d.removeHooks(ctx); err != nil {
+			return fmt.Errorf("%w. The service keeps running. --keep-hooks skips this step", err)
+		}
+	}
+	if err := d.prepareDirectory(&before.State); err != nil {
+		return err
+	}
+	epoch, err := d.stop(ctx)
+	if err == nil {
+		err = d.c.CallAndFollow(ctx, volume.MethodExport, volume.ExportRequest{Service: d.Service, Dir: d.dir}, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("%w. Repeat the command. To stay with keepone instead, run `keepone service start %s`, and `keepone opennebula setup %[2]s`", err, d.Service)
+	}
+	if err := d.retire(ctx, epoch); err != nil {
+		return fmt.Errorf("%w. The front-end is stopped, and no data is lost. Repeat the command", err)
+	}
+	return errors.Join(os.Rename(filepath.Join(d.dir, volume.ExportedConfig), filepath.Join(d.dir, "config")), atomicfile.SyncDir(d.dir))
+}
+
+func (d departure) removeHooks(ctx context.Context) error {
+	var done opennebula.SetupDone
+	err := d.c.CallAndFollow(ctx, opennebula.MethodSetup, opennebula.SetupRequest{Service: d.Service, Remove: true}, &done)
+	for _, text := range done.Did {
+		d.c.Printf("%s\n", text)
+	}
+	return err
+}
+
+func (d departure) prepareDirectory(s *core.State) error {
+	if err := os.MkdirAll(d.dir, 0o750); err != nil {
+		return err
+	}
+	return errors.Join(atomicfile.Write(filepath.Join(d.dir, markFile), []byte(d.mark(s)), 0o644), atomicfile.SyncDir(d.Path))
+}
+
+// stop returns the epoch of the service's last run, once the leader has confirmed that it is stopped.
+func (d departure) stop(ctx context.Context) (core.Epoch, error) {
+	if _, err := d.c.SendRequest(ctx, op.Request{Kind: core.RequestStop, Service: d.Service}); err != nil {
+		return 0, err
+	}
+	snapshot, err := d.c.Snapshot(ctx)
+	service := snapshot.State.Services[d.Service]
+	switch {
+	case err != nil:
+		return 0, err
+	case !snapshot.Facts.Quorum || snapshot.State.Now < snapshot.Facts.StateTime:
+		return 0, errors.New("this node can't confirm with the leader that the service is stopped")
+	case service.Grant != nil:
+		return 0, fmt.Errorf("%s has not stopped on %s", d.Service, service.Grant.Node)
+	}
+	return service.Epoch, nil
+}
+
+// retire marks the volume. It fails if the service has run since the epoch of the copy, also just before the mark.
+func (d departure) retire(ctx context.Context, copied core.Epoch) error {
+	if err := d.c.CallAndFollow(ctx, volume.MethodExport, volume.ExportRequest{Service: d.Service, Dir: d.dir, Retire: true}, nil); err != nil {
+		return err
+	}
+	epoch, err := d.stop(ctx)
+	if err == nil && epoch != copied {
+		err = fmt.Errorf("somebody has started %s meanwhile, so the copy may be outdated", d.Service)
+	}
+	return err
+}
+
+func (d departure) start(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, lxcTimeout)
+	defer cancel()
+	container := []string{"-P", d.Path, "-n", string(d.Service)}
+	if state, err := drive.Output(ctx, append([]string{"lxc-info", "--state"}, container...)...); err == nil && strings.Contains(string(state), "RUNNING") {
+		return nil
+	}
+	_, err := drive.Run(ctx, append([]string{"lxc-start"}, container...)...)
+	return err
+}
+
+// lxcLine returns a command of LXC for the container, as an operator types it.
+func (d departure) lxcLine(command string) string {
+	if d.Path != DefaultPath {
+		command += " -P " + terminal.Printable(d.Path)
+	}
+	return command + " -n " + string(d.Service)
+}

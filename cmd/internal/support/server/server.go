@@ -1,0 +1,55 @@
+// Package server is the part of a support bundle in keeponed, which the command line must not link.
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/cmd/internal/support"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+)
+
+// Register lets root on any node read the parts of all nodes. That needs neither a leader nor the newest State.
+func Register(d *feature.Daemon) {
+	self := support.Node{Keepone: filepath.Join(d.Programs, "keepone"), RunDir: d.File.RunDir, Log: os.Stderr}
+	self.TimeBMCs = func(ctx context.Context) string { return bmcTimesText(d.TimeBMCs(ctx)) }
+	d.Peers.Handle(support.Method, func(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
+		var request support.Request
+		if err := format1.Unmarshal(body, &request); err != nil {
+			return nil, api.Refuse("read request: %v", err)
+		}
+		return self.Read(ctx, request.Part)
+	})
+	d.Local.Handle(support.Method, api.AccessChange, api.Typed(func(ctx context.Context, _ api.Caller, request support.Request, _ func(any) error) (any, error) {
+		ctx, cancel := context.WithTimeout(ctx, support.CallTimeout)
+		defer cancel()
+		var text []byte
+		err := d.Peers.Call(ctx, request.Node, support.Method, request, &text)
+		return text, err
+	}))
+}
+
+func bmcTimesText(all []readiness.BMCTimes) string {
+	var text strings.Builder
+	text.WriteString("Duration of the checks of each BMC from this node. A check reads the power state and the identity.\n")
+	for _, bmc := range all {
+		fmt.Fprintf(&text, "%s:", bmc.Machine)
+		for _, took := range bmc.Took {
+			fmt.Fprintf(&text, " %s", took.Round(time.Millisecond))
+		}
+		if bmc.Err != nil {
+			fmt.Fprintf(&text, ", and the last one has failed: %v", bmc.Err)
+		}
+		text.WriteString("\n")
+	}
+	return text.String()
+}

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keepone-ha/keepone/cmd/internal/assess"
+	"github.com/keepone-ha/keepone/pkg/install/adopt"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+)
+
+func assessCommand(c *console.Console) *cobra.Command {
+	return reportCommand(c, &cobra.Command{
+		Use:   "assess [USER@HOST]",
+		Short: "Show what keepone could do for an existing cloud",
+		Long: "Run it as root on an OpenNebula front-end, or anywhere with the front-end's SSH address. It needs no cluster and no " +
+			"installation, and changes nothing.\n\n" +
+			"For each host it shows which VMs could restart elsewhere and why the others could not, whether the other hosts have room, " +
+			"and whether Ceph survives the loss. It then lists what to change before keepone can run the front-end, and what it could " +
+			"not check. It reads OpenNebula's API, and logs in to the hosts as oneadmin.\n\n" +
+			"The exit code is 1 if something has to be changed first, or if a check has failed.",
+		Args:    cobra.MaximumNArgs(1),
+		Example: "keepone assess\nkeepone assess admin@10.0.0.60 -o json",
+	}, func(cmd *cobra.Command, args []string) (result, error) {
+		target := strings.Join(args, "")
+		if len(args) > 0 {
+			if err := adopt.CheckTarget(target); err != nil {
+				return result{}, console.WrongUsage(err)
+			}
+		}
+		site, err := adopt.OpenSite(cmd.Context(), c, target)
+		if err != nil {
+			return result{}, err
+		}
+		defer site.Close()
+		found, err := assess.Run(cmd.Context(), site)
+		return result{value: found, text: found.Text, problems: found.HasProblems()}, err
+	})
+}
