@@ -37,8 +37,10 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventor
 		return errOutdated
 	}
 	var failures []error
-	for _, h := range s.hosts {
-		failures = append(failures, r.reportLost(ctx, s, h, p))
+	// oned would store a report before it handles the commands, so the VMs of later turns come second.
+	reportsAhead := p.has(func(d decision) bool { return d.isDeferred })
+	if !reportsAhead {
+		failures = append(failures, r.reportAll(ctx, s, p))
 	}
 	r.verifyStorageFences(ctx, s, p)
 	r.cutOff(ctx, state, s, losses, p)
@@ -60,6 +62,12 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventor
 				failures = append(failures, fmt.Errorf("%s VM %d: %w", p[vm].command, vm, results[i]))
 			}
 		}
+	}
+	if reportsAhead {
+		if !r.unchanged(state, s) {
+			return errOutdated
+		}
+		failures = append(failures, r.reportAll(ctx, s, p))
 	}
 	// This comes after the commands, because an operation whose connection is closed fails, and its VM is RUNNING again.
 	for _, h := range s.hosts {

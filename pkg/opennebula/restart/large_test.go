@@ -83,7 +83,7 @@ func TestFirstStartWaitsForFewReports(t *testing.T) {
 				reported++
 			}
 		}
-		if reported != reportedAhead || urgent.state() != "UNKNOWN" {
+		if reported != commandsAtOnce || urgent.state() != "UNKNOWN" {
 			w.t.Errorf("the first pass has reported %d VMs, and the urgent one is in %s", reported, urgent.state())
 		}
 		w.start()

@@ -2,6 +2,7 @@ package restart
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
@@ -37,12 +38,34 @@ func (s *inventory) deferReports(p plan) {
 		}
 	}
 	due := slices.Concat(withTarget, others)
+	hasBegun := p.has(func(d decision) bool { return d.outcome == inProgress && d.command != vmstate.ReportLost })
+	if len(due) > reportedAhead && !hasBegun {
+		room = commandsAtOnce // the first commands wait only for their own VMs
+	}
 	for _, vm := range due[min(max(room, 0), len(due)):] {
 		d := p[vm]
 		d.command = vmstate.None
 		d.isDeferred = true
 		p[vm] = d
 	}
+}
+
+func (p plan) has(matches func(decision) bool) bool {
+	for _, d := range p {
+		if matches(d) {
+			return true
+		}
+	}
+	return false
+}
+
+// reportAll sends the reports of a plan for all hosts.
+func (r *Restarter) reportAll(ctx context.Context, s *inventory, p plan) error {
+	var failures []error
+	for _, h := range s.hosts {
+		failures = append(failures, r.reportLost(ctx, s, h, p))
+	}
+	return errors.Join(failures...)
 }
 
 // reportLost makes OpenNebula set the VMs of a host to UNKNOWN for which the plan has that command. On a host that is off, the
