@@ -16,6 +16,7 @@ func Cases() []lab.Case {
 		}),
 		sanSetup{}.Case("vm/adopt/lun", (*san).adopts),
 		sanSetup{thin: true}.Case("vm/adopt/lun-thin", (*san).adoptsAndUndoes),
+		withSudoCase(),
 		sanSetup{measures: true}.Case("vm/lun-beside-stock", func(s *san) error {
 			return harness.InTurn(s.createVolume, s.hangingHolder, s.powerCut, s.Prints(s.Node(1), "service stop one --yes", true), s.stockOnLUN)
 		}),

@@ -52,16 +52,22 @@ func (k sanSetup) Case(name string, run func(*san) error) lab.Case {
 	}
 }
 
+func newSAN(ctx context.Context, t *lab.T) *san {
+	return &san{Plant: harness.Plant{Cluster: &harness.Cluster{Lab: t.Lab, Hosts: 1}, Ctx: ctx}, target: t.Node(4)}
+}
+
+// onLUN puts the service's volume on the LUN.
+func (s *san) onLUN(c *harness.Cluster) {
+	c.Document = regexp.MustCompile(`(?s)pool = .*?"krbd"`).ReplaceAllString(c.Document, fmt.Sprintf("lun = %q", s.lun))
+}
+
 func formSAN(ctx context.Context, t *lab.T) (any, error) {
-	s := &san{Plant: harness.Plant{Cluster: &harness.Cluster{Lab: t.Lab, Hosts: 1}, Ctx: ctx}, target: t.Node(4)}
-	onLUN := func(c *harness.Cluster) {
-		c.Document = regexp.MustCompile(`(?s)pool = .*?"krbd"`).ReplaceAllString(c.Document, fmt.Sprintf("lun = %q", s.lun))
-	}
+	s := newSAN(ctx, t)
 	return s, machines.WithJournals(ctx, s.Cluster, "form", func(ctx context.Context, c *harness.Cluster) error {
 		if err := s.connect(); err != nil {
 			return err
 		}
-		return machines.Join(ctx, c, false, onLUN)
+		return machines.Join(ctx, c, false, s.onLUN)
 	})
 }
 
