@@ -32,5 +32,6 @@ func leaveCommand(c *console.Console) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Path, "path", leave.DefaultPath, "`directory` of LXC's containers")
 	cmd.Flags().BoolVar(&o.KeepHooks, "keep-hooks", false, "do not remove keepone from OpenNebula, because that does not respond")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "copy a volume that has been left before, because that container is gone permanently")
 	return cmd
 }

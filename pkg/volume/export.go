@@ -16,10 +16,21 @@ const MethodExport = "volume-export"
 type ExportRequest struct {
 	Service core.ServiceName
 	// Dir is a directory on this node. Its ExportedRoot is replaced, and it gets the file ExportedConfig.
-	Dir string
+	Dir  string
+	Copy Copy
 	// Retire marks the volume instead, so that no node starts it again.
 	Retire bool `json:",omitempty"`
 }
+
+// Copy identifies the container that replaces a volume. I1: a retired volume has only one such container.
+type Copy struct {
+	ID string
+	// ReplacesOther means that an operator has confirmed that any other copy is gone.
+	ReplacesOther bool `json:",omitempty"`
+}
+
+// CopyIDLength fits into the first block of a LUN.
+const CopyIDLength = 8
 
 // The entries of ExportRequest.Dir. LXC can't start the container while its config has that name.
 const (
@@ -31,6 +42,7 @@ const (
 type ExportJob struct {
 	Service core.ServiceSpec
 	Dir     string
+	Copy    Copy
 }
 
 // export continues if its caller disconnects.
@@ -42,17 +54,20 @@ func (s *Server) export(ctx context.Context, c requests.Caller, request ExportRe
 		return struct{}{}, err
 	case !state.Services[request.Service].Stopped:
 		return struct{}{}, api.Refuse("service %q could start at any time: `keepone service stop %[1]s` first", request.Service)
+	case len(request.Copy.ID) != CopyIDLength:
+		return struct{}{}, api.Refuse("%q is not the ID of a copy", request.Copy.ID)
 	case !filepath.IsAbs(request.Dir):
 		return struct{}{}, api.Refuse("%q is not an absolute path", request.Dir)
 	}
 	what := "copy its volume to " + request.Dir
 	if request.Retire {
 		what = "retire its volume, because the container has moved to " + request.Dir
-		job.Complete, job.Limit = &CompleteJob{Left: true}, completeTimeout
+		job.Complete, job.Limit = &CompleteJob{Left: &request.Copy}, completeTimeout
 	} else {
-		job.Export, job.Limit = &ExportJob{Service: *state.Spec.Service(request.Service), Dir: request.Dir}, 0
+		job.Export, job.Limit = &ExportJob{Service: *state.Spec.Service(request.Service), Dir: request.Dir, Copy: request.Copy}, 0
 	}
 	return requests.Detach(ctx, s.Server, requests.NewProgress(ctx, send).Say, func(ctx context.Context, say func(string)) (struct{}, error) {
+		// The operation also keeps two nodes from retiring the volume at once.
 		copying, err := s.Begin(ctx, c.Name, core.OperationBackup, request.Service, "")
 		if err != nil {
 			return struct{}{}, err

@@ -75,7 +75,7 @@ type CompleteJob struct {
 	// Undone marks it as incomplete instead, permanently, because the old front-end runs again.
 	Undone bool `json:",omitempty"`
 	// Left does the same because the container runs without keepone.
-	Left bool `json:",omitempty"`
+	Left *Copy `json:",omitempty"`
 }
 
 // JobProgress is one line of a volume job.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -21,22 +20,20 @@ import (
 const spareBytes = 1 << 30
 
 // check returns why the service can't leave now. It changes nothing.
-func (d departure) check(snapshot op.Snapshot) error {
+func (d *departure) check(snapshot op.Snapshot) error {
 	state := &snapshot.State
 	spec := state.Spec.Service(d.Service)
 	if spec == nil {
 		return fmt.Errorf("there is no service %q: `keepone service list` shows them", d.Service)
 	}
-	mark, _ := os.ReadFile(filepath.Join(d.dir, markFile)) // without it, the directory is somebody else's
-	hasBegun := string(mark) == d.mark(state)
+	hasBegun := d.copyID != ""
 	isRunning := state.Services[d.Service].Grant != nil
 	switch {
 	case !hasBegun && d.hasEntries():
 		return fmt.Errorf("%s exists already: move it away, or choose another directory with --path", d.dir)
-	case d.has("config") && isRunning:
-		return fmt.Errorf("%s is from an earlier `keepone leave`, and keepone runs the service again: delete that container first", d.dir)
-	case d.has("config"):
-		return nil
+	case d.has("config"): // it may have newer data than the volume
+		return fmt.Errorf("an earlier `keepone leave` has moved %s to %s. If that container is stopped, and keepone has not run the service since, `%s` starts it",
+			d.Service, d.dir, d.lxcLine("lxc-start"))
 	case !snapshot.Facts.Quorum:
 		return errors.New("the cluster has no quorum: see `keepone status`")
 	case !isRunning && !hasBegun && d.removesHooks(state):
@@ -51,13 +48,13 @@ func (d departure) check(snapshot op.Snapshot) error {
 	return d.checkShares(snapshot, *spec)
 }
 
-func (d departure) hasEntries() bool {
+func (d *departure) hasEntries() bool {
 	entries, err := os.ReadDir(d.dir)
 	return len(entries) > 0 || (err != nil && d.has("."))
 }
 
 // removesHooks reports whether the service is a front-end from which keepone is to remove itself.
-func (d departure) removesHooks(s *core.State) bool {
+func (d *departure) removesHooks(s *core.State) bool {
 	hasUser := func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" } // a snapshot has no passwords
 	return !d.KeepHooks && slices.ContainsFunc(s.Spec.Service(d.Service).Probes, hasUser)
 }
@@ -72,7 +69,7 @@ func checkCloud(s *core.State) error {
 	return nil
 }
 
-func (d departure) checkShares(snapshot op.Snapshot, spec core.ServiceSpec) error {
+func (d *departure) checkShares(snapshot op.Snapshot, spec core.ServiceSpec) error {
 	for _, share := range spec.Shares {
 		if state, _ := volume.ShareStateOn(snapshot.Facts, snapshot.Facts.Self, spec.Name, share); state.Problem != "" && !share.Optional {
 			return fmt.Errorf("on this node, %s", state.Problem)
@@ -82,7 +79,7 @@ func (d departure) checkShares(snapshot op.Snapshot, spec core.ServiceSpec) erro
 }
 
 // checkSpace compares with the usage that the holder reports. Without a holder, only the copy can find out.
-func (d departure) checkSpace(snapshot op.Snapshot) error {
+func (d *departure) checkSpace(snapshot op.Snapshot) error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(d.Path, &disk); err != nil {
 		return fmt.Errorf("read %s: %w", d.Path, err)

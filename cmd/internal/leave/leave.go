@@ -1,11 +1,13 @@
 // Package leave turns the container of a service into a plain container of LXC on this node.
 //
-// I1: the container can't start before the volume is retired, because it has no config until then. I8: the copy is used only
-// if the service has not run since the copy began.
+// I1: the container can't start before the volume is retired, because it has no config until then, and a volume is retired for
+// only one copy. I8: the copy is used only if the service has not run since the copy began.
 package leave
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,7 +32,7 @@ import (
 const DefaultPath = "/var/lib/lxc"
 
 const (
-	// markFile marks a directory that this command has created. It contains the names of the cluster and the service.
+	// markFile marks a directory that this command has created. It contains the ID of the copy.
 	markFile = "left-keepone"
 	// lxcTimeout is the timeout for a command of LXC.
 	lxcTimeout = 2 * time.Minute
@@ -41,13 +43,15 @@ type Options struct {
 	Service   core.ServiceName
 	Path      string // directory of LXC's containers
 	KeepHooks bool   // don't remove keepone from OpenNebula, which may not respond
+	Force     bool   // the container of an earlier departure is gone
 }
 
 // departure is one run of the command.
 type departure struct {
 	Options
-	c   *console.Console
-	dir string // of the container
+	c      *console.Console
+	dir    string // of the container
+	copyID string // empty until the directory is prepared
 }
 
 // Run moves the container, or continues an interrupted move.
@@ -55,23 +59,23 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("%w: run keepone leave as root", console.ErrRefused)
 	}
-	snapshot, err := c.Snapshot(ctx)
-	if err != nil {
-		return err
-	}
-	d := departure{Options: o, c: c, dir: filepath.Join(o.Path, string(o.Service))}
-	if err := d.check(snapshot); err != nil {
-		return fmt.Errorf("%w: %w", console.ErrRefused, err)
-	}
 	unlock, err := lock(o.Path)
 	if err != nil {
 		return fmt.Errorf("%w: %w", console.ErrRefused, err)
 	}
 	defer unlock()
-	if !d.has("config") {
-		if err := d.move(ctx, snapshot); err != nil {
-			return err
-		}
+	snapshot, err := c.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	d := &departure{Options: o, c: c, dir: filepath.Join(o.Path, string(o.Service))}
+	mark, _ := os.ReadFile(filepath.Join(d.dir, markFile)) // without it, the command has not begun
+	d.copyID = strings.TrimSpace(string(mark))
+	if err := d.check(snapshot); err != nil {
+		return fmt.Errorf("%w: %w", console.ErrRefused, err)
+	}
+	if err := d.move(ctx, snapshot); err != nil {
+		return err
 	}
 	if err := d.start(ctx); err != nil {
 		return fmt.Errorf("%w: the container is in %s, but does not start: %w. `%s` shows why", console.ErrFailed, d.dir, err, d.lxcLine("lxc-start --foreground"))
@@ -85,13 +89,13 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	return nil
 }
 
-func (d departure) has(name string) bool {
+func (d *departure) has(name string) bool {
 	_, err := os.Lstat(filepath.Join(d.dir, name))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-func (d departure) mark(s *core.State) string {
-	return fmt.Sprintf("%s/%s\n", s.Spec.Cluster, d.Service)
+func (d *departure) request() volume.ExportRequest {
+	return volume.ExportRequest{Service: d.Service, Dir: d.dir, Copy: volume.Copy{ID: d.copyID, ReplacesOther: d.Force}}
 }
 
 // lock keeps a second command from replacing the copy of the first.
@@ -107,7 +111,7 @@ func lock(path string) (unlock func(), err error) {
 }
 
 // move does everything but the start of the container.
-func (d departure) move(ctx context.Context, before op.Snapshot) error {
+func (d *departure) move(ctx context.Context, before op.Snapshot) error {
 	if err := d.c.Confirm(ctx, fmt.Sprintf("%s stops, and is copied to %s on %s. It is unavailable during the copy, and VMs keep running. Afterwards it runs "+
 		"there without keepone: neither it nor the VMs are restarted after a failure.", d.Service, d.dir, before.Facts.Self)); err != nil {
 		return err
@@ -118,15 +122,15 @@ func (d departure) move(ctx context.Context, before op.Snapshot) error {
 			return fmt.Errorf("%w. The service keeps running. --keep-hooks skips this step", err)
 		}
 	}
-	if err := d.prepareDirectory(&before.State); err != nil {
+	if err := d.prepareDirectory(); err != nil {
 		return err
 	}
 	epoch, err := d.stop(ctx)
 	if err == nil {
-		err = d.c.CallAndFollow(ctx, volume.MethodExport, volume.ExportRequest{Service: d.Service, Dir: d.dir}, nil)
+		err = d.c.CallAndFollow(ctx, volume.MethodExport, d.request(), nil)
 	}
 	if err != nil {
-		return fmt.Errorf("%w. Repeat the command. To stay with keepone instead, run `keepone service start %s`, and `keepone opennebula setup %[2]s`", err, d.Service)
+		return d.withWayBack(err, wasRunning)
 	}
 	if err := d.retire(ctx, epoch); err != nil {
 		return fmt.Errorf("%w. The front-end is stopped, and no data is lost. Repeat the command", err)
@@ -134,7 +138,15 @@ func (d departure) move(ctx context.Context, before op.Snapshot) error {
 	return errors.Join(os.Rename(filepath.Join(d.dir, volume.ExportedConfig), filepath.Join(d.dir, "config")), atomicfile.SyncDir(d.dir))
 }
 
-func (d departure) removeHooks(ctx context.Context) error {
+// withWayBack adds to the error of a copy what to do, if this command has stopped the service.
+func (d *departure) withWayBack(err error, wasRunning bool) error {
+	if !wasRunning {
+		return err
+	}
+	return fmt.Errorf("%w. Repeat the command. To stay with keepone instead, run `keepone service start %s`, and `keepone opennebula setup %[2]s`", err, d.Service)
+}
+
+func (d *departure) removeHooks(ctx context.Context) error {
 	var done opennebula.SetupDone
 	err := d.c.CallAndFollow(ctx, opennebula.MethodSetup, opennebula.SetupRequest{Service: d.Service, Remove: true}, &done)
 	for _, text := range done.Did {
@@ -143,15 +155,16 @@ func (d departure) removeHooks(ctx context.Context) error {
 	return err
 }
 
-func (d departure) prepareDirectory(s *core.State) error {
+func (d *departure) prepareDirectory() error {
+	d.copyID = cmp.Or(d.copyID, rand.Text()[:volume.CopyIDLength])
 	if err := os.MkdirAll(d.dir, 0o750); err != nil {
 		return err
 	}
-	return errors.Join(atomicfile.Write(filepath.Join(d.dir, markFile), []byte(d.mark(s)), 0o644), atomicfile.SyncDir(d.Path))
+	return errors.Join(atomicfile.Write(filepath.Join(d.dir, markFile), []byte(d.copyID+"\n"), 0o644), atomicfile.SyncDir(d.Path))
 }
 
 // stop returns the epoch of the service's last run, once the leader has confirmed that it is stopped.
-func (d departure) stop(ctx context.Context) (core.Epoch, error) {
+func (d *departure) stop(ctx context.Context) (core.Epoch, error) {
 	if _, err := d.c.SendRequest(ctx, op.Request{Kind: core.RequestStop, Service: d.Service}); err != nil {
 		return 0, err
 	}
@@ -169,8 +182,10 @@ func (d departure) stop(ctx context.Context) (core.Epoch, error) {
 }
 
 // retire marks the volume. It fails if the service has run since the epoch of the copy, also just before the mark.
-func (d departure) retire(ctx context.Context, copied core.Epoch) error {
-	if err := d.c.CallAndFollow(ctx, volume.MethodExport, volume.ExportRequest{Service: d.Service, Dir: d.dir, Retire: true}, nil); err != nil {
+func (d *departure) retire(ctx context.Context, copied core.Epoch) error {
+	request := d.request()
+	request.Retire = true
+	if err := d.c.CallAndFollow(ctx, volume.MethodExport, request, nil); err != nil {
 		return err
 	}
 	epoch, err := d.stop(ctx)
@@ -180,19 +195,15 @@ func (d departure) retire(ctx context.Context, copied core.Epoch) error {
 	return err
 }
 
-func (d departure) start(ctx context.Context) error {
+func (d *departure) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lxcTimeout)
 	defer cancel()
-	container := []string{"-P", d.Path, "-n", string(d.Service)}
-	if state, err := drive.Output(ctx, append([]string{"lxc-info", "--state"}, container...)...); err == nil && strings.Contains(string(state), "RUNNING") {
-		return nil
-	}
-	_, err := drive.Run(ctx, append([]string{"lxc-start"}, container...)...)
+	_, err := drive.Run(ctx, "lxc-start", "-P", d.Path, "-n", string(d.Service))
 	return err
 }
 
 // lxcLine returns a command of LXC for the container, as an operator types it.
-func (d departure) lxcLine(command string) string {
+func (d *departure) lxcLine(command string) string {
 	if d.Path != DefaultPath {
 		command += " -P " + terminal.Printable(d.Path)
 	}

@@ -27,7 +27,7 @@ func (u *Unit) CheckReplaceable(ctx context.Context) error {
 	case h == nil:
 	case h.Making == "":
 		return u.fail(fault.CodeImageExists, "has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/volumes.md, Volumes on a LUN")
-	case h.Adoption == storage.AdoptionLeft:
+	case storage.IsLeft(h.Adoption):
 		return u.fail(fault.CodeImageExists, "has a retired volume. %s", u.eraseAdvice())
 	case h.Started > 0: // I8: it has the only copy of what changed between the switch and the undo
 		return u.fail(fault.CodeImageExists, "has the volume of an undone adoption, with the changes since its switch. %s", u.eraseAdvice())
@@ -41,11 +41,12 @@ func (u *Unit) eraseAdvice() string {
 
 // incomplete returns why no node starts a volume whose header has Making set.
 func (u *Unit) incomplete(h Header) error {
+	if storage.IsLeft(h.Adoption) {
+		return u.fail(fault.CodeImageUnfinished, "%s", storage.LeftReason(h.Making))
+	}
 	switch h.Adoption {
 	case "":
 		return u.fail(fault.CodeImageUnfinished, "is incomplete: a job began to fill it at %s. If that was interrupted, repeat its command", h.Making)
-	case storage.AdoptionLeft:
-		return u.fail(fault.CodeImageUnfinished, "%s", storage.LeftReason(h.Making))
 	case storage.AdoptionUndone:
 		return u.fail(fault.CodeImageUnfinished, "has the volume of an adoption that was undone at %s, and the old front-end runs again. %s", h.Making, u.eraseAdvice())
 	}
@@ -75,8 +76,8 @@ func (u *Unit) UndoAdoption(ctx context.Context, borrow func() error) error {
 }
 
 // MarkLeft is UndoAdoption for a volume whose container runs without keepone.
-func (u *Unit) MarkLeft(ctx context.Context, borrow func() error) error {
-	return u.retire(ctx, borrow, storage.AdoptionLeft)
+func (u *Unit) MarkLeft(ctx context.Context, copyID string, borrow func() error) error {
+	return u.retire(ctx, borrow, storage.LeftMark(copyID))
 }
 
 func (u *Unit) retire(ctx context.Context, borrow func() error, reason string) error {

@@ -29,7 +29,7 @@ type Header struct {
 	// Started is the epoch of the newest holder. Fences and jobs raise only Epoch.
 	Started core.Epoch
 	Making  string `json:",omitempty"` // when a job began that has not completed the volume
-	// Adoption is set with Making: the adoption that can continue the file system, storage.AdoptionUndone or storage.AdoptionLeft.
+	// Adoption is set with Making: the adoption that can continue the file system, storage.AdoptionUndone or a storage.LeftMark.
 	Adoption string `json:",omitempty"`
 
 	// A thin volume also has a volume group, a size, and possibly a rollback request.

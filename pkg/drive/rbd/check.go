@@ -104,7 +104,7 @@ func (c *Conn) inspectImage(img *rbd.Image) (*storage.Image, error) {
 // Fit refuses an image that is unsuitable for a service, or that stores the epoch of a later grant (I2).
 func Fit(volume core.VolumeSpec, seen *storage.Image, epoch core.Epoch) error {
 	name := volume.Name()
-	if seen.Adoption == storage.AdoptionLeft {
+	if storage.IsLeft(seen.Adoption) {
 		return fail(fault.CodeImageUnfinished, "image %s %s", name, storage.LeftReason(seen.Making))
 	}
 	if seen.Making != "" {

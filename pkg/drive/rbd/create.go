@@ -117,7 +117,7 @@ func (i *Image) Complete() error {
 func (i *Image) Retire() error { return i.retire(storage.AdoptionUndone) }
 
 // MarkLeft is Retire for an image whose container runs without keepone.
-func (i *Image) MarkLeft() error { return i.retire(storage.AdoptionLeft) }
+func (i *Image) MarkLeft(copyID string) error { return i.retire(storage.LeftMark(copyID)) }
 
 func (i *Image) retire(reason string) error {
 	err := i.img.SetMetadata(adoptionKey, reason)

@@ -40,8 +40,11 @@ func CopyReason(name string) string {
 // AdoptionUndone is Image.Adoption of a volume whose adoption was undone.
 const AdoptionUndone = "undone"
 
-// AdoptionLeft is Image.Adoption of a volume whose container runs without keepone.
-const AdoptionLeft = "left"
+// LeftMark returns Image.Adoption of a volume whose container runs without keepone. copyID identifies that container.
+func LeftMark(copyID string) string { return "left-" + copyID }
+
+// IsLeft reports whether Image.Adoption is a LeftMark.
+func IsLeft(adoption string) bool { return strings.HasPrefix(adoption, LeftMark("")) }
 
 // LeftReason returns why no node starts such a volume, without a subject.
 func LeftReason(since string) string {

@@ -40,8 +40,11 @@ const CephTimeout = storage.CephTimeout
 // AdoptionUndone is the value of Image.Adoption after an adoption was undone.
 const AdoptionUndone = storage.AdoptionUndone
 
-// AdoptionLeft is the value of Image.Adoption after `keepone leave`.
-const AdoptionLeft = storage.AdoptionLeft
+// LeftMark returns the value of Image.Adoption after `keepone leave` has made the copy with that ID.
+func LeftMark(copyID string) string { return storage.LeftMark(copyID) }
+
+// IsLeft reports whether Image.Adoption is a LeftMark.
+func IsLeft(adoption string) bool { return storage.IsLeft(adoption) }
 
 // LeftReason returns why no node starts such a volume, without a subject.
 func LeftReason(since string) string { return storage.LeftReason(since) }

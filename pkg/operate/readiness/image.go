@@ -16,7 +16,7 @@ import (
 func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) string {
 	name := svc.Volume.Name()
 	switch {
-	case image.Adoption == worker.AdoptionLeft:
+	case worker.IsLeft(image.Adoption):
 		return "image " + name + " " + worker.LeftReason(image.Making)
 	case image.Adoption == worker.AdoptionUndone:
 		return fmt.Sprintf("image %s is left over from an adoption that was undone, and the old front-end is running: `rbd rm %[1]s` removes it before another adoption. "+

@@ -35,7 +35,7 @@ func exportImage(ctx context.Context, v worker.Volume, order volume.ExportJob, s
 	if err != nil {
 		return err
 	}
-	if err := checkExportable(v, seen.Making, seen.Adoption, seen.Rollback); err != nil {
+	if err := checkExportable(v, order.Copy, seen.Making, seen.Adoption, seen.Rollback); err != nil {
 		return err
 	}
 	data, err := rbd.Data(v.Ceph)
@@ -58,14 +58,8 @@ func (j lunJob) export(ctx context.Context) error {
 	if err := errors.Join(os.MkdirAll(j.Volume.RunDir, 0o700), j.borrow(ctx)); err != nil {
 		return err
 	}
-	h, err := j.unit.Content(ctx)
+	h, err := j.exportableHeader(ctx, j.Export.Copy)
 	if err != nil {
-		return err
-	}
-	if h == nil {
-		return &worker.Failure{Code: worker.CodeImageMissing, Message: fmt.Sprintf("LUN %s is empty", j.Volume.Spec.Name())}
-	}
-	if err := checkExportable(j.Volume, h.Making, h.Adoption, h.Rollback); err != nil {
 		return err
 	}
 	device, err := j.attachChecked(ctx, *h)
@@ -75,10 +69,24 @@ func (j lunJob) export(ctx context.Context) error {
 	return errors.Join(err, lun.Remove(context.WithoutCancel(ctx), j.unit.JobDevice()))
 }
 
-// checkExportable refuses a volume whose files are not those that the service would start with.
-func checkExportable(v worker.Volume, making, adoption, rollback string) error {
+func (j lunJob) exportableHeader(ctx context.Context, to volume.Copy) (*lun.Header, error) {
+	h, err := j.unit.Content(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if h == nil {
+		return nil, &worker.Failure{Code: worker.CodeImageMissing, Message: fmt.Sprintf("LUN %s is empty", j.Volume.Spec.Name())}
+	}
+	return h, checkExportable(j.Volume, to, h.Making, h.Adoption, h.Rollback)
+}
+
+// checkExportable refuses a volume whose files are not those that the service would start with, or that has another copy.
+func checkExportable(v worker.Volume, to volume.Copy, making, adoption, rollback string) error {
 	switch {
-	case making != "" && adoption != worker.AdoptionLeft:
+	case worker.IsLeft(adoption) && adoption != worker.LeftMark(to.ID) && !to.ReplacesOther: // I1
+		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the container has left the volume %s at %s, and may run on "+
+			"the node that `keepone history` names. Only if it is gone permanently, add --force", v.Spec.Name(), making)}
+	case making != "" && !worker.IsLeft(adoption):
 		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s is incomplete: see `keepone status`", v.Spec.Name())}
 	case rollback != "":
 		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s has an unfinished rollback: start the service first", v.Spec.Name())}

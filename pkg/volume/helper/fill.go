@@ -131,8 +131,11 @@ func completeVolume(ctx context.Context, v worker.Volume, order volume.CompleteJ
 		switch {
 		case err != nil:
 			return err
-		case order.Left:
-			return onImage(control, v.Spec, (*rbd.Image).MarkLeft)
+		case order.Left != nil:
+			if err := checkExportable(v, *order.Left, seen.Making, seen.Adoption, seen.Rollback); err != nil {
+				return err
+			}
+			return onImage(control, v.Spec, func(img *rbd.Image) error { return img.MarkLeft(order.Left.ID) })
 		case order.Undone:
 			return onImage(control, v.Spec, (*rbd.Image).Retire)
 		case seen.Making == "": // by an earlier attempt

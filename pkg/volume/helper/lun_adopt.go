@@ -141,8 +141,11 @@ func syncWithin(mount string, timeout time.Duration) error {
 // endAdoption marks the volume as complete, or retires it.
 func (j lunJob) endAdoption(ctx context.Context) error {
 	borrow := func() error { return j.borrow(ctx) }
-	if j.Complete.Left {
-		return j.unit.MarkLeft(ctx, borrow)
+	if left := j.Complete.Left; left != nil {
+		if _, err := j.exportableHeader(ctx, *left); err != nil {
+			return err
+		}
+		return j.unit.MarkLeft(ctx, left.ID, borrow)
 	}
 	if j.Complete.Undone {
 		return j.unit.UndoAdoption(ctx, borrow)

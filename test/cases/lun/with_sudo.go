@@ -12,7 +12,7 @@ import (
 // asAdmin runs keepone as the user admin, with sudo.
 const asAdmin = "/usr/local/bin/keepone-as-admin"
 
-const addAdmin = `set -e; echo "127.0.1.1 $(hostname)" >>/etc/hosts; useradd --create-home admin
+const addAdmin = `set -e; echo "127.0.1.1 $(hostname)" >>/etc/hosts; useradd --create-home --password '*' admin
 	echo 'admin ALL=(root) NOPASSWD: ALL' >/etc/sudoers.d/keepone-adopt
 	printf '#!/bin/sh\ncd /; exec runuser -u admin -- sudo keepone "$@"\n' >` + asAdmin + `; chmod 755 ` + asAdmin
 
