@@ -16,6 +16,10 @@ const addAdmin = `set -e; echo "127.0.1.1 $(hostname)" >>/etc/hosts; useradd --c
 	echo 'admin ALL=(root) NOPASSWD: ALL' >/etc/sudoers.d/keepone-adopt
 	printf '#!/bin/sh\ncd /; exec runuser -u admin -- sudo keepone "$@"\n' >` + asAdmin + `; chmod 755 ` + asAdmin
 
+// moveKey gives the key that root has got last to the user admin instead.
+const moveKey = `set -e; mkdir /home/admin/.ssh; tail -n 1 /root/.ssh/authorized_keys >/home/admin/.ssh/authorized_keys
+	chown -R admin: /home/admin; sed -i '$d' /root/.ssh/authorized_keys`
+
 // withSudoCase follows the manual from the assessment to the way back. Root can't log in to the old front-end.
 func withSudoCase() lab.Case {
 	const name = "vm/leave/with-sudo"
@@ -37,7 +41,7 @@ func (s *san) triesAndLeaves() error {
 			return harness.Each(s.Lab.Nodes(), func(n *lab.Node) error { return s.on(n, addAdmin)() })
 		},
 		s.enlargeLUN, s.on(s.target, shrinkSystem), s.startOldFrontEnd,
-		s.on(s.target, "mkdir /home/admin/.ssh && tail -n 1 /root/.ssh/authorized_keys >/home/admin/.ssh/authorized_keys && sed -i '$d' /root/.ssh/authorized_keys"),
+		s.on(s.target, moveKey),
 		s.Prints(first, "assess root@"+s.target.Address(0), false, "Permission denied"),
 		s.Prints(first, "assess "+old, false, "OpenNebula 6.10", "the host kvm1", "Nothing was changed"), // its hosts do not exist
 		func() error {
