@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -35,16 +36,21 @@ func timeAssessment(ctx context.Context, c *harness.Cluster) (harness.Sample, er
 	if err != nil {
 		return harness.Sample{}, err
 	}
+	const realisticSize = 1 // of each VM's record
+	if _, err := s.Oned(ctx, "lab.crowd", 0, 0, realisticSize); err != nil {
+		return harness.Sample{}, err
+	}
 	began := time.Now()
 	found, err := s.Assess(ctx, holder)
 	took := time.Since(began)
 	if err == nil && (found.Incomplete || found.VMs.Protected != count) {
 		err = fmt.Errorf("the assessment has %+v, and has not checked %q", found.VMs, found.Unchecked)
 	}
-	return harness.Sample{Value: took.Seconds()}, err
+	_, notReset := s.Oned(ctx, "lab.crowd", 0, 0)
+	return harness.Sample{Value: took.Seconds()}, errors.Join(err, notReset)
 }
 
-// addManyVMs spreads VMs over the nodes. Their records have a realistic size.
+// addManyVMs spreads VMs over the nodes.
 func addManyVMs(ctx context.Context, s *cloud.Estate, count int) error {
 	nodes := s.Nodes()
 	for i, n := range nodes {
@@ -52,6 +58,5 @@ func addManyVMs(ctx context.Context, s *cloud.Estate, count int) error {
 			return err
 		}
 	}
-	_, err := s.Oned(ctx, "lab.crowd", 0, 0, 1)
-	return err
+	return nil
 }

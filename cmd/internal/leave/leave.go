@@ -10,6 +10,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -125,7 +126,7 @@ func (d *departure) move(ctx context.Context, before op.Snapshot) error {
 	if err := d.prepareDirectory(); err != nil {
 		return err
 	}
-	epoch, err := d.stop(ctx)
+	epoch, err := d.stop(ctx, d.c)
 	if err == nil {
 		err = d.c.CallAndFollow(ctx, volume.MethodExport, d.request(), nil)
 	}
@@ -163,9 +164,9 @@ func (d *departure) prepareDirectory() error {
 	return errors.Join(atomicfile.Write(filepath.Join(d.dir, markFile), []byte(d.copyID+"\n"), 0o644), atomicfile.SyncDir(d.Path))
 }
 
-// stop returns the epoch of the service's last run, once the leader has confirmed that it is stopped.
-func (d *departure) stop(ctx context.Context) (core.Epoch, error) {
-	if _, err := d.c.SendRequest(ctx, op.Request{Kind: core.RequestStop, Service: d.Service}); err != nil {
+// stop returns the epoch of the service's last run, once the leader has confirmed that it is stopped. c prints the progress.
+func (d *departure) stop(ctx context.Context, c *console.Console) (core.Epoch, error) {
+	if _, err := c.SendRequest(ctx, op.Request{Kind: core.RequestStop, Service: d.Service}); err != nil {
 		return 0, err
 	}
 	snapshot, err := d.c.Snapshot(ctx)
@@ -188,7 +189,9 @@ func (d *departure) retire(ctx context.Context, copied core.Epoch) error {
 	if err := d.c.CallAndFollow(ctx, volume.MethodExport, request, nil); err != nil {
 		return err
 	}
-	epoch, err := d.stop(ctx)
+	quiet := *d.c // the service is usually stopped already
+	quiet.Out = io.Discard
+	epoch, err := d.stop(ctx, &quiet)
 	if err == nil && epoch != copied {
 		err = fmt.Errorf("somebody has started %s meanwhile, so the copy may be outdated", d.Service)
 	}

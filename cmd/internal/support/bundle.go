@@ -78,7 +78,7 @@ func Collect(ctx context.Context, c *console.Console) (*Bundle, error) {
 func (b *Bundle) miss(format string, args ...any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.Missing = append(b.Missing, fmt.Sprintf(format, args...))
+	b.Missing = append(b.Missing, strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "; "))
 }
 
 func (b *Bundle) addDocument(ctx context.Context, c *console.Console) {
