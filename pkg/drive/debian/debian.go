@@ -104,7 +104,8 @@ func bootstrap(ctx context.Context, root, release string, sources []string, sett
 		own, _ = os.ReadFile(sources[0]) // aptSources has read it
 	}
 	if files := neededFiles("/", string(own)+settings, len(own) > 0); len(files) > 0 {
-		argv = append(argv, "--setup-hook=cp --dereference --parents --preserve=mode "+shell.Join(files...)+` "$1"`)
+		const copyAll = `umask 022; for f in %s; do mkdir -p "$1${f%%/*}" && cp --dereference --preserve=mode "$f" "$1$f" || exit; done`
+		argv = append(argv, "--setup-hook="+fmt.Sprintf(copyAll, shell.Join(files...)))
 	}
 	out, err := drive.Run(ctx, slices.Concat(argv, []string{release, root}, sources)...)
 	if causes := aptErrors.FindAllString(string(out), maxCauses); err != nil && len(causes) > 0 {
