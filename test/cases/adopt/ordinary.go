@@ -77,7 +77,8 @@ cd /root/debs
 rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*
 echo 'deb [trusted=yes] copy:/root/debs ./' >/etc/apt/sources.list
 printf '#!/bin/sh\n' >/usr/local/bin/onedb
-chmod 755 /usr/local/bin/onedb`
+chmod 755 /usr/local/bin/onedb
+cp /usr/local/bin/onedb /usr/local/bin/onecfg`
 
 // upgradeByManual upgrades packages with the script of docs/volumes.md. It asks nothing, and keeps a
 // configuration file that was changed.
