@@ -147,7 +147,9 @@ func (a *assessment) addHosts(offers []oned.Offer, protection opennebula.Protect
 		shown := Host{Name: offer.Name, State: offer.State.String(), Ceph: CephUnknown, WithoutRoom: withoutRoom[offer.ID], VMs: []VM{}}
 		for _, h := range a.hosts {
 			if h.ID == offer.ID {
-				shown.System, shown.CanBeNode, shown.Ceph = h.system, h.canBeNode, h.ceph
+				shown.System = h.system
+				shown.CanBeNode = h.canBeNode
+				shown.Ceph = h.ceph
 			}
 		}
 		for _, vm := range protection.VMs {

@@ -121,6 +121,8 @@ func (s *Site) Fit(ctx context.Context) (Fit, error) {
 	if s.machine.sudo != nil && s.machine.sudo.Password != "" {
 		plan.note("An adoption needs sudo without a password on %s while it lasts. `keepone adopt` prints the command for that.", front.Host)
 	}
-	fit.Bytes, fit.Obstacles, fit.Notes = plan.Bytes, plan.Refusals, plan.Notes
+	fit.Bytes = plan.Bytes
+	fit.Obstacles = plan.Refusals
+	fit.Notes = plan.Notes
 	return fit, nil
 }

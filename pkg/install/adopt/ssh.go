@@ -165,7 +165,9 @@ func (m Machine) runCommand(ctx context.Context, command ssh.Command) error {
 		return m.client().Run(ctx, command)
 	}
 	cmd := exec.CommandContext(ctx, "sh", "-c", command.Line)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = command.Stdin, command.Stdout, command.Stderr
+	cmd.Stdin = command.Stdin
+	cmd.Stdout = command.Stdout
+	cmd.Stderr = command.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = exitTimeout
