@@ -19,7 +19,7 @@ func assessCommand(c *console.Console) *cobra.Command {
 			"For each host it shows which VMs could restart elsewhere and why the others could not, whether the other hosts have room, " +
 			"and whether Ceph survives the loss. It then lists what to change before keepone can run the front-end, and what it could " +
 			"not check. It reads OpenNebula's API, and logs in to the hosts as oneadmin.\n\n" +
-			"The exit code is 1 if something has to be changed first, or if a check has failed.",
+			"The exit code is 1 if something has to be changed first, or if a check was not possible.",
 		Args:    cobra.MaximumNArgs(1),
 		Example: "keepone assess\nkeepone assess admin@10.0.0.60 -o json",
 	}, func(cmd *cobra.Command, args []string) (result, error) {

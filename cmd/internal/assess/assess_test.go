@@ -27,6 +27,7 @@ import (
 // site is a front-end with the hosts n1 to n3, which also run Ceph. Each host has a VM with its number.
 type site struct {
 	t              *testing.T
+	driver         string // of its datastore
 	version, pool  string
 	release        string
 	silent         string // a host
@@ -38,7 +39,7 @@ type site struct {
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{t: t, version: "6.10.0", pool: "rbd", release: "ubuntu 24.04"}
+	s := &site{t: t, version: "6.10.0", driver: "ceph", pool: "rbd", release: "ubuntu 24.04"}
 	server := httptest.NewServer(http.HandlerFunc(s.serve))
 	t.Cleanup(server.Close)
 	s.address = server.Listener.Addr().String()
@@ -94,7 +95,7 @@ func (s *site) response(method string) string {
 			"<DISK><DISK_ID>0</DISK_ID><TYPE>RBD</TYPE><DISK_TYPE>RBD</DISK_TYPE><TM_MAD>ceph</TM_MAD><SOURCE>rbd/one-%[1]d</SOURCE></DISK></TEMPLATE>"+
 			"<HISTORY_RECORDS><HISTORY><HOSTNAME>n%[1]d</HOSTNAME><HID>%[1]d</HID><DS_ID>100</DS_ID><TM_MAD>ceph</TM_MAD></HISTORY></HISTORY_RECORDS></VM>") + "</VM_POOL>"
 	case "one.datastorepool.info":
-		return "<DATASTORE_POOL><DATASTORE><ID>100</ID><TM_MAD>ceph</TM_MAD><TEMPLATE><SHARED>YES</SHARED><POOL_NAME>" + s.pool +
+		return "<DATASTORE_POOL><DATASTORE><ID>100</ID><TM_MAD>" + s.driver + "</TM_MAD><TEMPLATE><SHARED>YES</SHARED><POOL_NAME>" + s.pool +
 			"</POOL_NAME><CEPH_USER>libvirt</CEPH_USER></TEMPLATE></DATASTORE></DATASTORE_POOL>"
 	case "one.hostpool.monitoring":
 		return "<MONITORING_DATA/>"
@@ -171,6 +172,7 @@ func TestVerdicts(t *testing.T) {
 		"copies on one host": {
 			func(s *site) { s.pool = "loose" }, NeedsChanges, []string{"n1 on 1 0 of 1 yes stops", "Ceph would accept no writes without n1"},
 		},
+		"no Ceph":         {func(s *site) { s.driver = "shared" }, Unknown, []string{"whether there is shared storage for the front-end"}},
 		"no key for Ceph": {func(s *site) { s.lacksCephKey = true }, Unknown, []string{"n1 on 1 1 of 1 yes unknown", "RADOS permission denied"}},
 		"a missing pool":  {func(s *site) { s.pool = "other" }, Unknown, []string{`the pool "other", which Ceph does not list`}},
 		"old hosts":       {func(s *site) { s.release = "ubuntu 22.04" }, NeedsChanges, []string{"the KVM hosts provide 0", "standalone hosts: n1, n2 and n3"}},

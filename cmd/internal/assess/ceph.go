@@ -29,7 +29,7 @@ func (a *assessment) surveyCeph(ctx context.Context, datastores []oned.CephDatas
 			h.ceph = CephUnused
 		}
 		a.Notes = append(a.Notes, "No datastore is on Ceph. The front-end needs Ceph, or a LUN with SCSI-3 persistent reservations, that all nodes can reach.")
-		a.Unchecked = append(a.Unchecked, "whether there is shared storage for the front-end, and whether the storage of the VMs survives the loss of a host")
+		a.missed("whether there is shared storage for the front-end, and whether the storage of the VMs survives the loss of a host")
 		return
 	}
 	isComplete := true

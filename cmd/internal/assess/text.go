@@ -85,7 +85,7 @@ func (r Report) conclusion() string {
 	text := map[Verdict]string{
 		Fits:         "keepone fits this site.",
 		NeedsChanges: "keepone does not fit this site yet.",
-		Unknown:      "It is not known whether keepone fits this site, because a check has failed.",
+		Unknown:      "It is not known whether keepone fits this site, because some checks were not possible.",
 	}[r.Verdict]
 	if wanted := r.VMs.Wanted(); wanted > 0 {
 		text += fmt.Sprintf(" After the loss of their host, it would restart %d of %s.", r.VMs.Protected+r.VMs.BMCOnly, countVMs(wanted))
