@@ -8,6 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -154,13 +155,17 @@ func spaceProblems(s report.Service) []report.Finding {
 		})
 	}
 	if v.Usage() >= UsageWarning {
-		list = append(list, report.Finding{
+		f := report.Finding{
 			Kind: "space", Subject: report.AboutService(s.Name),
 			Title:  report.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
 			Cause:  terminal.FormatSize(v.Free) + " are free",
 			Effect: "When it is full, the service fails",
 			Steps:  []string{fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(10, v.Size>>32))},
-		})
+		}
+		if v.Free < blockfs.FullBelow {
+			f.JoinsCard = report.CardID(report.KindStorage, s.Holder) // the holder reports that it could not start the service again
+		}
+		list = append(list, f)
 	}
 	return list
 }

@@ -48,6 +48,30 @@ func TestManySnapshots(t *testing.T) {
 	}
 }
 
+func TestFullVolumeHasOneCard(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		free  uint64
+		cause string // why the holder could not start the service again
+		want  int
+	}{
+		"full":                          {free: 4096, cause: "the volume of front is full", want: 1},
+		"nearly full, with a wrong key": {free: 1 << 30, cause: "Ceph denies client.keepone", want: 2},
+	} {
+		snapshot := reporttest.Healthy()
+		var own op.Own
+		OwnUse.Set(&own.Extra, map[core.ServiceName]Use{"front": {Size: 40 << 30, FileSystem: 39 << 30, Used: 38 << 30, Free: c.free}})
+		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+		holder := snapshot.Facts.View.Nodes["a"]
+		holder.Report.Ready = map[core.ServiceName]core.Ready{"front": {Reason: c.cause}}
+
+		cards := report.NewStatus(snapshot, []report.Feature{Status}).Cards
+		if len(cards) != c.want {
+			t.Errorf("%s: got %d cards, want %d: %+v", name, len(cards), c.want, cards)
+		}
+	}
+}
+
 // withBackup is the healthy cluster with a nightly backup, the last one some days ago.
 func withBackup(days int) op.Snapshot {
 	snapshot := reporttest.Healthy()

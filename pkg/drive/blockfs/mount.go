@@ -159,7 +159,7 @@ func Unmount(ctx context.Context, dir string) error {
 // Limits below which a volume counts as full: a container needs more than that to start. The last
 // few inodes may not be usable, and a cleanup after a failed start frees some.
 const (
-	fullBelow   = 1 << 20 // bytes
+	FullBelow   = 1 << 20 // bytes
 	inodesBelow = 16
 )
 
@@ -169,5 +169,5 @@ func Full(ctx context.Context, dir string) bool {
 	if err := bounded(ctx, "stat "+dir, func() error { return unix.Statfs(dir, &st) }); err != nil {
 		return false
 	}
-	return st.Bavail*uint64(st.Bsize) < fullBelow || (st.Files > 0 && st.Ffree < inodesBelow)
+	return st.Bavail*uint64(st.Bsize) < FullBelow || (st.Files > 0 && st.Ffree < inodesBelow)
 }
