@@ -34,7 +34,7 @@ func (m *Members) PublicKeys() []byte {
 // Greet refuses a new node that the cluster would not accept, before its token is used. It tries
 // the command on a copy of State.
 func (m *Members) Greet(ctx context.Context, req pki.JoinRequest) (hash string, links []netip.Addr, err error) {
-	m.awaitOffline(ctx, req)
+	awaitOffline(ctx, m.replica.Load().Watch, req)
 	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
 	r := m.replica.Load()
@@ -66,11 +66,11 @@ func (m *Members) Greet(ctx context.Context, req pki.JoinRequest) (hash string, 
 const offlineTimeout = 10 * time.Second
 
 // awaitOffline waits for a member that is reset and joins again at once.
-func (m *Members) awaitOffline(ctx context.Context, req pki.JoinRequest) {
+func awaitOffline(ctx context.Context, watch func() (core.State, <-chan struct{}), req pki.JoinRequest) {
 	ctx, cancel := context.WithTimeout(ctx, offlineTimeout)
 	defer cancel()
 	for {
-		state, changed := m.replica.Load().Watch()
+		state, changed := watch()
 		_, hasToken := state.Tokens[req.TokenID]
 		if !hasToken || state.Nodes[req.Name].State != core.NodeOnline {
 			return

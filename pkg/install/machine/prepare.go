@@ -38,7 +38,7 @@ func (m *Machine) Prepare(ctx context.Context, node core.NodeSpec, cluster core.
 			m.c.Notice("/etc/hosts gives %s the address %s, where corosync on other nodes can't reach it. Write %s instead.", node.Name, address, node.Links[0])
 		}
 	}
-	if err := m.offerWatchdogDriver(ctx); err != nil {
+	if err := m.offerWatchdogDriver(ctx, "/", watchdog.List()); err != nil {
 		return err
 	}
 	if err := m.offerWatchdog(ctx, watchdog.List()); err != nil {

@@ -24,13 +24,13 @@ const (
 // driverDropIn loads a watchdog's driver at each boot. A list in /etc/modules-load.d would not, because systemd obeys the deny-list.
 const driverDropIn = "/etc/systemd/system/keepone-guard.service.d/watchdog-driver.conf"
 
-// offerWatchdogDriver offers to load the driver of a watchdog that the kernel does not list yet.
-func (m *Machine) offerWatchdogDriver(ctx context.Context) error {
-	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease") // without it no driver is found
-	if slices.ContainsFunc(watchdog.List(), func(d watchdog.Found) bool { return d.Unfit == "" && d.Driver != softdog }) {
+// offerWatchdogDriver offers to load the driver of a watchdog that the kernel does not list yet. root is the root directory.
+func (m *Machine) offerWatchdogDriver(ctx context.Context, root string, devices []watchdog.Found) error {
+	kernel, _ := os.ReadFile(filepath.Join(root, "proc/sys/kernel/osrelease")) // without it no driver is found
+	if slices.ContainsFunc(devices, func(d watchdog.Found) bool { return d.Unfit == "" && d.Driver != softdog }) {
 		return nil
 	}
-	driver := watchdog.UnloadedDriver(os.DirFS("/"), strings.TrimSpace(string(kernel)))
+	driver := watchdog.UnloadedDriver(os.DirFS(root), strings.TrimSpace(string(kernel)))
 	if driver == "" {
 		return nil
 	}
@@ -43,11 +43,12 @@ func (m *Machine) offerWatchdogDriver(ctx context.Context) error {
 		m.c.Notice("The driver can't be loaded: %v.", err)
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(driverDropIn), 0o755); err != nil {
+	dropIn := filepath.Join(root, driverDropIn)
+	if err := os.MkdirAll(filepath.Dir(dropIn), 0o755); err != nil {
 		return fmt.Errorf("create directory: %w", err)
 	}
-	if err := atomicfile.Write(driverDropIn, []byte("[Service]\nExecStartPre=-+/sbin/modprobe "+driver+"\n"), 0o644); err != nil {
-		return fmt.Errorf("write %s: %w", driverDropIn, err)
+	if err := atomicfile.Write(dropIn, []byte("[Service]\nExecStartPre=-+/sbin/modprobe "+driver+"\n"), 0o644); err != nil {
+		return fmt.Errorf("write %s: %w", dropIn, err)
 	}
 	_, _ = drive.Run(ctx, "systemctl", "daemon-reload") // the drop-in is needed only from the next boot on
 	return nil
