@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 module=$(go list -m)
 
 packages_of() { xargs -r dirname | sed "s|^|$module/|" | sort -u; }
-readers=$(grep -rlF --include='*.go' '"GOLDEN"' cmd fencing packaging pkg resource-agents test)
+readers=$(grep -rlF --include='*.go' '"GOLDEN"' cmd fencing internal packaging pkg resource-agents test)
 tests=$(sed -n '/_test\.go$/p' <<<"$readers" | packages_of)
 helpers=$(sed '/_test\.go$/d' <<<"$readers" | packages_of)
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install"
@@ -37,10 +38,10 @@ func configCheckCommand(c *console.Console) *cobra.Command {
 				return "node " + string(node.Name), err
 			case isAnswers:
 				keys, err := install.CheckAnswers(c, args[0])
-				return countOf(len(keys), "answer") + ". The command that uses them checks their values", err
+				return phrase.Count(len(keys), "answer") + ". The command that uses them checks their values", err
 			}
 			_, spec, err := install.CheckDocument(cmd.Context(), c, args[0])
-			return fmt.Sprintf("cluster %s, %s, %s", spec.Cluster, countOf(len(spec.Nodes), "node"), countOf(len(spec.Services), "service")), err
+			return fmt.Sprintf("cluster %s, %s, %s", spec.Cluster, phrase.Count(len(spec.Nodes), "node"), phrase.Count(len(spec.Services), "service")), err
 		})
 		if err != nil {
 			return err
@@ -49,14 +50,6 @@ func configCheckCommand(c *console.Console) *cobra.Command {
 		return nil
 	}
 	return cmd
-}
-
-// countOf returns a number with a noun, such as "1 node" or "3 nodes".
-func countOf(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 var errReadInterrupted = errors.New("interrupted while reading the cluster document")

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 

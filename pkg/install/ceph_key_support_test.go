@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 )
 
 func TestMapperNotice(t *testing.T) {

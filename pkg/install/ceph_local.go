@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 )
 
 // managedConfs are the patterns of the places where cephadm and MicroCeph keep a ceph.conf. Neither needs one in

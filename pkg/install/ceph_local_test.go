@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 )
 
 func TestFindManagedCeph(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 

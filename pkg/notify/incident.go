@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
@@ -63,7 +64,7 @@ type Downtime struct {
 
 // Text returns a phrase such as "Front-end: down for 4.1 s".
 func (d Downtime) Text() string {
-	took := lasted(time.Duration(d.Seconds * float64(time.Second)))
+	took := phrase.Spelled.Format(time.Duration(d.Seconds * float64(time.Second)))
 	if d.AtMost {
 		took = "up to " + took
 	}

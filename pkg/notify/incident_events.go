@@ -6,9 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
@@ -180,7 +181,7 @@ func (g *grouping) resolve(key problemKey, r event.Record) {
 	if r.Kind == core.EventResolved && r.Node != "" {
 		resolved += " for " + string(r.Node)
 	}
-	p.addLine(r, fmt.Sprintf("%s after %s.", resolved, lasted(r.Wall.Sub(p.first.Wall))))
+	p.addLine(r, fmt.Sprintf("%s after %s.", resolved, phrase.Spelled.Format(r.Wall.Sub(p.first.Wall))))
 }
 
 // addVMs adds news about the VMs of a lost host.

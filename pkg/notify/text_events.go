@@ -3,9 +3,10 @@ package notify
 import (
 	"fmt"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
@@ -38,7 +39,7 @@ func (w *writer) vms(r event.Record, wasReported bool, leaderless *outage.Outage
 func (w *writer) vmsText(r event.Record, leaderless *outage.Outage) string {
 	text := terminal.WithFullStop(r.Reason)
 	if leaderless != nil && r.Phases != nil {
-		text += fmt.Sprintf(" Including the time before, users waited for up to %s.", lasted(vmsDownFor(r, leaderless)))
+		text += fmt.Sprintf(" Including the time before, users waited for up to %s.", phrase.Spelled.Format(vmsDownFor(r, leaderless)))
 	}
 	if r.Proof == core.ProofStorage {
 		text += fmt.Sprintf(" keepone had cut %s off from Ceph, because no fence device responded.", r.Node)

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
@@ -70,9 +71,9 @@ func (w *writer) nodeIsBack(a *outage.Absence, wasReported bool) note {
 		n.what = event.Booted(node) + "."
 		return n
 	case hasBooted:
-		n.what = fmt.Sprintf("%s is back. It was unreachable for %s from %s, and has rebooted.", node, lasted(away), w.clock(lastHeardWall))
+		n.what = fmt.Sprintf("%s is back. It was unreachable for %s from %s, and has rebooted.", node, phrase.Spelled.Format(away), w.clock(lastHeardWall))
 	default:
-		n.what = fmt.Sprintf("%s is back. It did not respond for %s from %s.", node, lasted(away), w.clock(lastHeardWall))
+		n.what = fmt.Sprintf("%s is back. It did not respond for %s from %s.", node, phrase.Spelled.Format(away), w.clock(lastHeardWall))
 	}
 	if wasReported || away >= maxWait {
 		n.audience = core.SeverityWarning

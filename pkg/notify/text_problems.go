@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
@@ -87,7 +88,7 @@ func (w *writer) resolved(r event.Record, p problem, wasReported bool) note {
 	began := p.newest
 	n := w.problem(began, p.nodeWasDown)
 	n.ends = wasReported && n.severity == core.SeverityCritical
-	duration := fmt.Sprintf("The problem lasted %s, from %s.", lasted(r.At.Sub(began.At)), w.clock(began.Wall))
+	duration := fmt.Sprintf("The problem lasted %s, from %s.", phrase.Spelled.Format(r.At.Sub(began.At)), w.clock(began.Wall))
 	n.markAsResolved(duration)
 	if wasReported {
 		n.detail = ""

@@ -5,9 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
@@ -43,19 +44,19 @@ func (w *writer) runsAgain(o *outage.Outage, first event.Record, knowsFirst bool
 	case blackout != nil: // the events of the service cover only the time since the boot
 		took = max(took, answer.Wall.Sub(blackout.Began()))
 		n.title = name + " is running again"
-		n.what = fmt.Sprintf("%s is running again on %s. It was down for up to %s.", name, holder, lasted(took))
+		n.what = fmt.Sprintf("%s is running again on %s. It was down for up to %s.", name, holder, phrase.Spelled.Format(took))
 	case n.ends:
 		n.title = name + " is running again"
-		n.what = fmt.Sprintf("%s is running again on %s. It was down for %s from %s%s.", name, holder, lasted(took), w.clock(first.Wall), cause.Clause())
+		n.what = fmt.Sprintf("%s is running again on %s. It was down for %s from %s%s.", name, holder, phrase.Spelled.Format(took), w.clock(first.Wall), cause.Clause())
 	case hasMoved:
 		n.title = fmt.Sprintf("%s moved to %s", name, holder)
-		n.what = fmt.Sprintf("%s in %s%s.", event.Moved(name, answer.From, holder), lasted(took), cause.Clause())
+		n.what = fmt.Sprintf("%s in %s%s.", event.Moved(name, answer.From, holder), phrase.Spelled.Format(took), cause.Clause())
 	case isFirstRun || (o.Started && o.GoesAsOrdered()):
 		n.title = fmt.Sprintf("%s started on %s", name, holder)
 		n.what = fmt.Sprintf("%s was started on %s.", name, holder)
 	default:
 		n.title = fmt.Sprintf("%s restarted on %s", name, holder)
-		n.what = fmt.Sprintf("%s in %s%s.", event.Moved(name, holder, holder), lasted(took), cause.Clause())
+		n.what = fmt.Sprintf("%s in %s%s.", event.Moved(name, holder, holder), phrase.Spelled.Format(took), cause.Clause())
 	}
 	if !isFirstRun {
 		n.what += w.ownStart(answer)
@@ -78,7 +79,7 @@ func (w *writer) runsAgain(o *outage.Outage, first event.Record, knowsFirst bool
 		n.audience = core.SeverityCritical
 	}
 	n.group = group{groupKey{topic: topicServiceRuns, cause: cause}, string(o.Service), func(count int, names string) (string, string) {
-		return fmt.Sprintf("%d services are running again", count), fmt.Sprintf("%s are running again, after %s%s.", names, lasted(took), cause.Clause())
+		return fmt.Sprintf("%d services are running again", count), fmt.Sprintf("%s are running again, after %s%s.", names, phrase.Spelled.Format(took), cause.Clause())
 	}}
 	if o.Drill {
 		n.markAsDrill()
@@ -95,7 +96,7 @@ func (w *writer) ownStart(r event.Record) string {
 	if r.Phases == nil || r.Phases.Probe < time.Second {
 		return ""
 	}
-	return fmt.Sprintf(" The start of %s itself took %s of that time.", w.Spec.Software(r.Service), lasted(r.Phases.Probe))
+	return fmt.Sprintf(" The start of %s itself took %s of that time.", w.Spec.Software(r.Service), phrase.Spelled.Format(r.Phases.Probe))
 }
 
 // down reports a service that is down now. The note waits, because most outages end before it is sent.
@@ -181,7 +182,7 @@ func (w *writer) stopped(o *outage.Outage) note {
 // withoutQuorum reports an outage for lack of a quorum, after it has ended. away lists the nodes whose return ended it.
 func (w *writer) withoutQuorum(r event.Record, away []string) note {
 	name := w.name(r.Service)
-	took := lasted(r.Phases.Total())
+	took := phrase.Spelled.Format(r.Phases.Total())
 	n := note{
 		service:  r.Service,
 		severity: core.SeverityWarning,

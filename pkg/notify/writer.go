@@ -116,16 +116,3 @@ func (w *writer) outlook(lost core.NodeName) []string {
 	}
 	return []string{noActionTonight, risk, fmt.Sprintf("Repair %s tomorrow.", lost)}
 }
-
-// lasted formats a duration for people.
-func lasted(d time.Duration) string {
-	switch {
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%.0f s", d.Seconds())
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%.0f minutes", d.Minutes())
-	}
-	return fmt.Sprintf("%.0f hours", d.Hours())
-}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -79,7 +80,7 @@ func checkCrashes(snapshot op.Snapshot, _ report.Status, list *report.Problems) 
 func (c Crashed) finding(service core.ServiceName, now core.Time) report.Finding {
 	f := report.Finding{Kind: KindCrashed, Subject: report.AboutService(service), Mutable: true}
 	count := len(c.Down)
-	f.Title = report.Complete("%d %s down after a crash: %s", count, plural(count, "VM is", "VMs are"), listNames(namesOfCrashes(c.Down), count))
+	f.Title = report.Complete("%d %s down after a crash: %s", count, phrase.Plural(count, "VM is", "VMs are"), listNames(namesOfCrashes(c.Down), count))
 	var causes []string
 	for _, wait := range c.Waits {
 		causes = append(causes, wait.Text())

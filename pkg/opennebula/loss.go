@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
@@ -213,9 +214,9 @@ func (w Wait) vms() string { return nameVMs(w.Names, len(w.VMs)) }
 // nameVMs returns a string such as "VMs db, mail and 3 more".
 func nameVMs(names []string, count int) string {
 	if len(names) == 0 { // an older version has stored none
-		return fmt.Sprintf("%d %s", count, plural(count, "VM", "VMs"))
+		return fmt.Sprintf("%d %s", count, phrase.Plural(count, "VM", "VMs"))
 	}
-	return plural(count, "VM ", "VMs ") + listNames(names, count)
+	return phrase.Plural(count, "VM ", "VMs ") + listNames(names, count)
 }
 
 // listNames returns a string such as "db, mail and 3 more". Backquotes are replaced, because they mark commands in messages.
@@ -274,7 +275,7 @@ func (l Loss) Summary(machine core.NodeName) string {
 	running, _ := l.Counts()
 	var parts []part
 	if running > 0 {
-		hosts, took := enumerate(slices.Sorted(maps.Keys(l.Running))), lasted(l.Times.Ran.Sub(l.Times.Heard))
+		hosts, took := enumerate(slices.Sorted(maps.Keys(l.Running))), phrase.Whole.Format(max(l.Times.Ran.Sub(l.Times.Heard), time.Second))
 		where := fmt.Sprintf(" again on %s after %s", hosts, took)
 		if l.Booted && l.Times.Heard == l.Down { // no leader has seen the machine go down
 			where = fmt.Sprintf(" again on %s, %s after the boot", hosts, took)
@@ -327,9 +328,9 @@ func sentence(machine core.NodeName, parts []part) string {
 	for i, p := range parts {
 		subject := fmt.Sprint(p.count)
 		if i == 0 {
-			subject += fmt.Sprintf(" %s of %s", plural(p.count, "VM", "VMs"), machine)
+			subject += fmt.Sprintf(" %s of %s", phrase.Plural(p.count, "VM", "VMs"), machine)
 		}
-		texts = append(texts, subject+" "+plural(p.count, p.one, p.many))
+		texts = append(texts, subject+" "+phrase.Plural(p.count, p.one, p.many))
 	}
 	return strings.Join(texts, ", ")
 }
@@ -374,28 +375,11 @@ func (l Loss) notStartedYet() string {
 	return fmt.Sprintf("OpenNebula has not started %s yet", nameVMs(l.Names, len(l.StartingVMs())))
 }
 
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
-}
-
 // enumerate returns "a, b and c". Of a long list it returns only the number.
 func enumerate(hosts []string) string {
 	const most = 4
-	switch n := len(hosts); {
-	case n > most:
-		return fmt.Sprintf("%d hosts", n)
-	case n > 1:
-		return strings.Join(hosts[:n-1], ", ") + " and " + hosts[n-1]
+	if len(hosts) > most {
+		return phrase.Count(len(hosts), "host")
 	}
-	return strings.Join(hosts, "")
-}
-
-func lasted(d time.Duration) string {
-	if d < 2*time.Minute {
-		return fmt.Sprintf("%.0f s", max(d, time.Second).Seconds())
-	}
-	return fmt.Sprintf("%.0f min", d.Minutes())
+	return phrase.Enumerate(hosts, "and")
 }

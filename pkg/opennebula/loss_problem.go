@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -96,15 +97,15 @@ func (h LostHost) notStartedYet() string {
 	if len(h.loss.StartingVMs()) < h.Down {
 		return h.loss.notStartedYet()
 	}
-	return "OpenNebula has not started " + plural(h.Down, "this VM", "these VMs") + " yet"
+	return "OpenNebula has not started " + phrase.Plural(h.Down, "this VM", "these VMs") + " yet"
 }
 
 // DownText returns a headline such as "2 VMs are down: db1, mail". names may be shorter than count. mayRun means that their
 // host is not proven off.
 func DownText(count int, names []string, mayRun bool) string {
-	text := fmt.Sprintf("%d %s down", count, plural(count, "VM is", "VMs are"))
+	text := fmt.Sprintf("%d %s down", count, phrase.Plural(count, "VM is", "VMs are"))
 	if mayRun {
-		text = fmt.Sprintf("%d %s may be down", count, plural(count, "VM", "VMs"))
+		text = fmt.Sprintf("%d %s may be down", count, phrase.Plural(count, "VM", "VMs"))
 	}
 	if len(names) == 0 {
 		return text
@@ -176,7 +177,7 @@ func (h LostHost) waitAdvice() []string {
 	return steps
 }
 
-func itOrThem(count int) string { return plural(count, "it", "them") }
+func itOrThem(count int) string { return phrase.Plural(count, "it", "them") }
 
 // printRestarts writes what has become of the VMs of each lost host.
 func printRestarts(p *terminal.Printer, s report.Status) {

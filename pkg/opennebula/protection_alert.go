@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -37,8 +38,8 @@ func checkProtection(snapshot op.Snapshot, s report.Status, list *report.Problem
 		}
 		list.Report(report.RankAtRisk, report.Finding{
 			Kind: KindUnprotected, Subject: report.AboutService(summary.Service), Variant: KindUnprotected,
-			Title:  report.Complete("%d %s not protected", summary.AtRisk, plural(summary.AtRisk, "VM is", "VMs are")),
-			Effect: plural(summary.AtRisk, "It may stay down if its host fails", "They may stay down if their host fails"),
+			Title:  report.Complete("%d %s not protected", summary.AtRisk, phrase.Plural(summary.AtRisk, "VM is", "VMs are")),
+			Effect: phrase.Plural(summary.AtRisk, "It may stay down if its host fails", "They may stay down if their host fails"),
 			Steps:  []string{protectionAdvice(&snapshot.State, summary)},
 		})
 	}
@@ -62,12 +63,12 @@ func addTolerance(snapshot op.Snapshot, s report.Status, t *report.Tolerance) {
 		case summary.Unknown != "":
 			t.Unknown = cmp.Or(t.Unknown, "VM protection is unknown, because "+summary.Unknown)
 		case vms.Unknown > 0:
-			t.Unknown = cmp.Or(t.Unknown, fmt.Sprintf("the protection of %d %s is unknown", vms.Unknown, plural(vms.Unknown, "VM", "VMs")))
+			t.Unknown = cmp.Or(t.Unknown, fmt.Sprintf("the protection of %d %s is unknown", vms.Unknown, phrase.Plural(vms.Unknown, "VM", "VMs")))
 		}
 		if vms.Unprotected > 0 {
 			t.Gaps = append(t.Gaps, report.Gap{
 				Kind: "vms", Machines: []string{}, Advice: protectionAdvice(&snapshot.State, summary),
-				Reason: fmt.Sprintf("%d %s", vms.Unprotected, plural(vms.Unprotected, "VM would not survive the loss of its host", "VMs would not survive the loss of their host")),
+				Reason: fmt.Sprintf("%d %s", vms.Unprotected, phrase.Plural(vms.Unprotected, "VM would not survive the loss of its host", "VMs would not survive the loss of their host")),
 			})
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -170,7 +171,7 @@ func (h HostProtection) row() []string {
 	case h.VMs.Wanted() == 0, h.Lost:
 		room = "-"
 	case h.WithoutRoom > 0:
-		room = terminal.Red.Paint(fmt.Sprintf("not for %d %s", h.WithoutRoom, plural(h.WithoutRoom, "VM", "VMs")))
+		room = terminal.Red.Paint(fmt.Sprintf("not for %d %s", h.WithoutRoom, phrase.Plural(h.WithoutRoom, "VM", "VMs")))
 	}
 	return []string{
 		terminal.Bold.Paint(shortName(h.Name)), h.State, heartbeats, terminal.Dash(strings.Join(methods, ", ")),

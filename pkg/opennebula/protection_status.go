@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -127,7 +128,7 @@ func (s ProtectionSummary) Text() string {
 	if wanted == 0 {
 		return "No running VM needs protection."
 	}
-	parts := []string{fmt.Sprintf("%d of %d %s protected", s.VMs.Protected, wanted, plural(wanted, "VM is", "VMs are"))}
+	parts := []string{fmt.Sprintf("%d of %d %s protected", s.VMs.Protected, wanted, phrase.Plural(wanted, "VM is", "VMs are"))}
 	if s.VMs.BMCOnly > 0 {
 		parts = append(parts, fmt.Sprintf("%d only while the host's BMC responds", s.VMs.BMCOnly))
 	}

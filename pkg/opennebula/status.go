@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -65,7 +66,7 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 func failedUnitProblem(svc report.Service, units []string) report.Finding {
 	return report.Finding{
 		Kind: "unit", Subject: report.AboutService(svc.Name),
-		Title:  report.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), plural(len(units), "has", "have")),
+		Title:  report.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), phrase.Plural(len(units), "has", "have")),
 		Effect: "When the start times out, keepone tries again",
 		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log show the cause", svc.Holder, units[0])},
 	}

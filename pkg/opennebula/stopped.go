@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -127,13 +128,13 @@ func stoppedProblems(snapshot op.Snapshot, list *report.Problems) {
 		switch {
 		case count == 0:
 		case stopped.Due == 0:
-			f.Title = report.Fact("keepone has shut down %d %s", count, plural(count, "VM", "VMs"))
+			f.Title = report.Fact("keepone has shut down %d %s", count, phrase.Plural(count, "VM", "VMs"))
 			f.Steps = []string{"keepone starts them again when the power is back. `keepone power status` shows details"}
 			f.JoinsCard = report.KindPower
 			list.Report(report.RankNotice, f)
 		case state.Services[service].Stopped:
 			f.JoinsCard = report.KindPower // the start after a shutdown has not reached the front-end yet
-			f.Title = report.Fact("%d %s that keepone has shut down can't start, because the front-end is stopped", count, plural(count, "VM", "VMs"))
+			f.Title = report.Fact("%d %s that keepone has shut down can't start, because the front-end is stopped", count, phrase.Plural(count, "VM", "VMs"))
 			f.Steps = []string{fmt.Sprintf("run `keepone service start %s`", service)}
 			list.Report(report.RankAtRisk, f)
 		default:

@@ -5,9 +5,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
@@ -115,7 +116,7 @@ func VMsText(ids []int) string {
 	if len(ids) == 1 {
 		return "VM " + words[0]
 	}
-	return "the VMs " + strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+	return "the VMs " + phrase.Enumerate(words, "and")
 }
 
 // printCommand adds what the roll does on each node. A command has a line of its own, so that it can be copied.

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/share"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/share"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/share"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/share"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )

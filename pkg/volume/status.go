@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -141,7 +142,7 @@ func spaceProblems(s report.Service) []report.Finding {
 		list = append(list, report.Finding{
 			Kind: "grow", Subject: report.AboutService(s.Name),
 			Title: report.Its("file system is only %s, but its volume is %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
-			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, sizeFlag(v.Size))},
+			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, phrase.SizeSetting(v.Size))},
 		})
 	}
 	if v.ThinPool >= lun.PoolWarning {
@@ -150,7 +151,7 @@ func spaceProblems(s report.Service) []report.Finding {
 			Title:  report.Fact("the thin pool on its LUN is %.0f%% full, and gets no snapshots", math.Floor(100*v.ThinPool)),
 			Effect: "When it is full, the service fails",
 			Steps: []string{
-				fmt.Sprintf("remove some of `keepone volume snapshot list %s`. Or grow the LUN, then `keepone volume grow %[1]s --size %s`", s.Name, sizeFlag(v.Size)),
+				fmt.Sprintf("remove some of `keepone volume snapshot list %s`. Or grow the LUN, then `keepone volume grow %[1]s --size %s`", s.Name, phrase.SizeSetting(v.Size)),
 			},
 		})
 	}
@@ -187,14 +188,6 @@ func snapshotProblems(snapshot op.Snapshot, s report.Service) []report.Finding {
 		Cause: ceph.SnapshotWarning(spec.Volume.Name(), most),
 		Steps: []string{fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name())},
 	}}
-}
-
-// sizeFlag returns a size as the option --size takes it.
-func sizeFlag(size uint64) string {
-	if size%(1<<30) == 0 {
-		return fmt.Sprintf("%dG", size>>30)
-	}
-	return fmt.Sprintf("%dM", size>>20)
 }
 
 // NewestBackup is the newest backup of a service.

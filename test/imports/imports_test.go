@@ -28,7 +28,7 @@ type pkg struct {
 }
 
 // layers are the folders of pkg that are no feature, from the lowest to the highest. Each may import those
-// before it. A feature may import all of them.
+// before it. A feature may import all of them. The folder of the same name in internal belongs to the same layer.
 var layers = []string{"core", "base", "drive", "node", "cluster", "operate"}
 
 // features has each feature, and what it may import of other features.
@@ -43,42 +43,26 @@ var features = map[string][]string{
 	"install":      {"volume", "notify/notifier", "opennebula/faststart"},
 }
 
-// internal maps each package of pkg/internal to the folders that may import it.
-var internal = map[string][]string{
-	"apparmor":      {"drive/lxc", "volume"},
-	"bootfiles":     {"drive/debian", "opennebula/faststart"},
-	"cephkey":       {"drive", "node", "cluster", "operate", "install"},
-	"containerspec": {"internal/apparmor", "drive", "node", "opennebula"},
-	"diagnosis":     {"operate/report"},
-	"fault":         {"internal", "drive", "node"},
-	"outage":        {"internal/outage", "internal/diagnosis", "operate/report", "notify", "availability"},
-	"ovs":           {"internal/segment"},
-	"readahead":     {"node/activate"},
-	"rollback":      {"drive", "node"},
-	"segment":       {"node/container", "operate/readiness", "install"},
-	"share":         {"drive/lxc", "operate/readiness", "volume"},
-	"shell":         append(foldersAboveCore(), "internal"),
-	"ssh":           {"install"},
-	"storage":       {"internal", "drive", "node"},
-	"takeover":      {"drive", "node"},
-}
-
-// foldersAboveCore returns all layers but core, and all features.
-func foldersAboveCore() []string {
-	return slices.AppendSeq(slices.Clone(layers[1:]), maps.Keys(features))
+// importers has the internal packages that others must use through a facade, and the folders that may import them.
+var importers = map[string][]string{
+	"base/fault":        {"base", "drive", "node"}, // others use the aliases in node/worker
+	"base/rollback":     {"drive", "node"},
+	"base/takeover":     {"drive", "node"},
+	"drive/ovs":         {"drive/ovs", "node/segment"}, // others must not depend on the kind of bridge
+	"operate/diagnosis": {"operate/report"},
 }
 
 // only has the packages on which a guarantee rests if all else has failed, and all that they may import.
 var only = map[string][]string{
-	"node/release":               {"core", "base/atomicfile"},                                                                                                        // I7
-	"node/guard":                 {"core", "base", "node/release"},                                                                                                   // I5
-	"node/agent":                 {"core", "base", "node/release", "node/worker"},                                                                                    // I4
-	"cluster/replica":            {"core", "base", "cluster/api", "cluster/wire"},                                                                                    // commits, and decides nothing
-	"opennebula/reconcile":       {"core", "drive/libvirt", "drive/oned", "opennebula", "opennebula/internal/power", "opennebula/internal/vmstate", "operate/event"}, // decides, and does no I/O
-	"internal/diagnosis":         {"core", "base", "cluster/table", "internal/outage", "operate/event", "operate/op", "operate/whatif"},
-	"internal/outage":            {"core", "operate/event"},
-	"internal/outage/outagetest": {"core", "operate/event"},
-	"operate/whatif":             {"core", "base"}, // changes nothing
+	"node/release":              {"core", "base/atomicfile"},                                                                                                        // I7
+	"node/guard":                {"core", "base", "node/release"},                                                                                                   // I5
+	"node/agent":                {"core", "base", "node/release", "node/worker"},                                                                                    // I4
+	"cluster/replica":           {"core", "base", "cluster/api", "cluster/wire"},                                                                                    // commits, and decides nothing
+	"opennebula/reconcile":      {"core", "drive/libvirt", "drive/oned", "opennebula", "opennebula/internal/power", "opennebula/internal/vmstate", "operate/event"}, // decides, and does no I/O
+	"operate/diagnosis":         {"core", "base", "cluster/table", "operate/outage", "operate/event", "operate/op", "operate/whatif"},
+	"operate/outage":            {"core", "operate/event"},
+	"operate/outage/outagetest": {"core", "operate/event"},
+	"operate/whatif":            {"core", "base"}, // changes nothing
 }
 
 func list(t *testing.T, args ...string) []pkg {
@@ -124,52 +108,60 @@ func below(name string, folders ...string) bool {
 	return slices.ContainsFunc(folders, func(folder string) bool { return name == folder || strings.HasPrefix(name, folder+"/") })
 }
 
-// allowed returns the folders that a package in pkg may import. It returns false for a new folder.
+// layerPath returns the path of a package below pkg or internal, which begins with its layer or feature. Any other
+// package of this module keeps its path with a slash before it, so that it is below no layer.
+func layerPath(importPath string) (name string, isOwn bool) {
+	inside, isOwn := strings.CutPrefix(importPath, module)
+	for _, top := range []string{"pkg/", "internal/"} {
+		if name, ok := strings.CutPrefix(inside, top); ok {
+			return name, isOwn
+		}
+	}
+	return "/" + inside, isOwn
+}
+
+// allowed returns the folders that a package may import. It returns false for a new folder.
 func allowed(name string) ([]string, bool) {
 	if list, strict := only[name]; strict {
 		return list, true
 	}
-	folders, known := lowerFolders(name)
-	for _, shared := range slices.Sorted(maps.Keys(internal)) {
-		if below(name, internal[shared]...) {
-			folders = append(folders, "internal/"+shared)
-		}
-	}
-	return folders, known
-}
-
-// lowerFolders returns the folders that a package may import because of its place in the layers.
-func lowerFolders(name string) ([]string, bool) {
-	folder, rest, _ := strings.Cut(name, "/")
+	folder, _, _ := strings.Cut(name, "/")
 	if others, isFeature := features[folder]; isFeature {
 		return slices.Concat(layers, []string{folder}, others), true
 	}
-	if folder == "internal" {
-		shared, _, _ := strings.Cut(rest, "/")
-		_, known := internal[shared]
-		// These packages are below the drivers, except for those that run a program with package drive, or combine drivers.
-		if slices.Contains([]string{"ssh", "apparmor", "ovs", "segment"}, shared) {
-			return []string{"core", "base", "drive", "internal/" + shared}, known
-		}
-		return []string{"core", "base", "internal/" + shared}, known
-	}
 	at := slices.Index(layers, folder)
-	return slices.Clone(layers[:at+1]), at >= 0
+	return layers[:at+1], at >= 0
 }
 
 func TestImportsPointDown(t *testing.T) {
-	for _, p := range listWithCgo(t, "./pkg/...") {
-		name := strings.TrimPrefix(p.ImportPath, module+"pkg/")
+	for _, p := range listWithCgo(t, "./pkg/...", "./internal/...") {
+		name, _ := layerPath(p.ImportPath)
 		may, known := allowed(name)
 		if !known {
-			t.Errorf("pkg/%s is in a new folder: add it to the features, the layers or the internal packages of this test", name)
+			t.Errorf("%s is in a new folder: move it into a layer, or add the folder to the features of this test", p.ImportPath)
 			continue
 		}
 		for _, i := range p.Imports {
-			if inside, ok := strings.CutPrefix(i, module); ok && !below(strings.TrimPrefix(inside, "pkg/"), may...) {
-				t.Errorf("pkg/%s imports %s, and may import only %s", name, inside, strings.Join(may, ", "))
+			imported, isOwn := layerPath(i)
+			if isOwn && !below(imported, may...) {
+				t.Errorf("%s imports %s, and may import only %s", name, imported, strings.Join(may, ", "))
+			}
+			if users, isRestricted := importers[imported]; isOwn && isRestricted && !below(name, users...) {
+				t.Errorf("%s imports %s, which is only for %s", name, imported, strings.Join(users, ", "))
 			}
 		}
+	}
+}
+
+// TestNamesAreUnique: the rules of this file tell packages apart by their path below pkg or internal.
+func TestNamesAreUnique(t *testing.T) {
+	seen := map[string]bool{}
+	for _, p := range listWithCgo(t, "./pkg/...", "./internal/...") {
+		name, _ := layerPath(p.ImportPath)
+		if seen[name] {
+			t.Errorf("%s exists in both pkg and internal", name)
+		}
+		seen[name] = true
 	}
 }
 
@@ -207,14 +199,27 @@ func TestFoldersAreDescribed(t *testing.T) {
 	}
 }
 
+// driverOf returns the driver to which a package belongs, or "" for a package that is in no driver.
+func driverOf(importPath string) string {
+	name, isOwn := layerPath(importPath)
+	inDrive, isDriver := strings.CutPrefix(name, "drive/")
+	if !isOwn || !isDriver {
+		return ""
+	}
+	driver, _, _ := strings.Cut(inDrive, "/")
+	return driver
+}
+
 func TestDriversNeverImportEachOther(t *testing.T) {
-	for _, p := range listWithCgo(t, "./pkg/drive/...") {
-		name := strings.TrimPrefix(p.ImportPath, module)
-		own := strings.Join(strings.Split(name, "/")[:min(3, strings.Count(name, "/")+1)], "/")
+	for _, p := range listWithCgo(t, "./pkg/drive/...", "./internal/drive/...") {
+		own := driverOf(p.ImportPath)
 		for _, i := range p.Imports {
-			inside, ok := strings.CutPrefix(i, module+"pkg/drive/")
-			if ok && !strings.HasPrefix("pkg/drive/"+inside, own) {
-				t.Errorf("driver %s imports driver %s", name, inside)
+			other := driverOf(i)
+			if own == "lxc" && other == "apparmor" {
+				continue // the helper that starts a container also loads its profile
+			}
+			if other != "" && other != own {
+				t.Errorf("driver %s imports driver %s", own, other)
 			}
 		}
 	}
@@ -222,12 +227,11 @@ func TestDriversNeverImportEachOther(t *testing.T) {
 
 // TestDriversLinkNothingAboveThem also covers indirect imports, and the drivers that need cgo or the tag lab.
 func TestDriversLinkNothingAboveThem(t *testing.T) {
-	for _, p := range listWithCgo(t, "-tags=lab", "./pkg/drive/...") {
-		name := strings.TrimPrefix(p.ImportPath, module)
+	for _, p := range listWithCgo(t, "-tags=lab", "./pkg/drive/...", "./internal/drive/...") {
 		for _, dependency := range p.Deps {
-			inside, ok := strings.CutPrefix(dependency, module)
-			if ok && !below(inside, "pkg/core", "pkg/base", "pkg/internal", "pkg/drive") {
-				t.Errorf("%s links %s", name, inside)
+			linked, isOwn := layerPath(dependency)
+			if isOwn && !below(linked, "core", "base", "drive") {
+				t.Errorf("%s links %s", strings.TrimPrefix(p.ImportPath, module), linked)
 			}
 		}
 	}
@@ -246,7 +250,7 @@ func TestRaftIsKnownToReplicaAlone(t *testing.T) {
 
 // TestResourceAgentsKnowLittle: they need only a socket, the kernel and the records.
 func TestResourceAgentsKnowLittle(t *testing.T) {
-	may := []string{"pkg/core", "pkg/base", "pkg/node/release", "pkg/cluster/api", "pkg/cluster/wire/format1", "pkg/operate/op", "pkg/pacemaker/ocf"}
+	may := []string{"pkg/core", "pkg/base", "internal/base/phrase", "pkg/node/release", "pkg/cluster/api", "pkg/cluster/wire/format1", "pkg/operate/op", "pkg/pacemaker/ocf"}
 	for _, p := range list(t, "./resource-agents/...", "./pkg/pacemaker/ocf/...") {
 		for _, i := range p.Imports {
 			if inside, ok := strings.CutPrefix(i, module); ok && !below(inside, may...) && inside != "pkg/pacemaker" {
@@ -293,7 +297,7 @@ func TestSetupStandsAlone(t *testing.T) {
 
 // TestSimulatorIsForTests: no installed program links it.
 func TestSimulatorIsForTests(t *testing.T) {
-	for _, p := range listWithCgo(t, "./pkg/...", "./cmd/...", "./resource-agents/...", "./fencing/...") {
+	for _, p := range listWithCgo(t, "./pkg/...", "./internal/...", "./cmd/...", "./resource-agents/...", "./fencing/...") {
 		if slices.Contains(p.Imports, module+"test/sim") {
 			t.Errorf("%s imports test/sim", strings.TrimPrefix(p.ImportPath, module))
 		}

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// safetyCode lists the directories below pkg from which mutants are sampled, with their subdirectories.
+// safetyCode lists the directories below pkg from which mutants are sampled, with their subdirectories. "internal" is
+// the folder beside pkg.
 var safetyCode = []string{"core", "cluster", "install", "internal", "node", "notify", "opennebula", "operate", "pacemaker", "planned", "volume", "web"}
 
 // parseScope returns the directories of -in from the module's root, and all safety code if there is none.
@@ -26,7 +27,10 @@ func parseScope(text string) ([]string, error) {
 		if !isBelow(name, safetyCode) {
 			return nil, fmt.Errorf("%s is not safety code: choose from %s, or their subdirectories", name, strings.Join(safetyCode, ", "))
 		}
-		scope = append(scope, "pkg/"+name)
+		if !isBelow(name, []string{"internal"}) {
+			name = "pkg/" + name
+		}
+		scope = append(scope, name)
 	}
 	return scope, nil
 }

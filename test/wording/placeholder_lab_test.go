@@ -107,7 +107,7 @@ func writeOverlay(t *testing.T) string {
 	r := replacer{stored: string(stored)}
 	dir := t.TempDir()
 	replaced := map[string]string{}
-	for i, file := range productFiles(t, "pkg") {
+	for i, file := range productFiles(t, "pkg", "internal") {
 		if file.path == storedForms {
 			continue
 		}

@@ -60,7 +60,7 @@ func searchedWords(call *ast.CallExpr) string {
 
 func TestNoCodeSearchesForWords(t *testing.T) {
 	used := map[string]bool{}
-	for _, file := range productFiles(t, "pkg", "cmd", "fencing", "resource-agents") {
+	for _, file := range productFiles(t, "pkg", "internal", "cmd", "fencing", "resource-agents") {
 		ast.Inspect(file.syntax, func(node ast.Node) bool {
 			call, isCall := node.(*ast.CallExpr)
 			if !isCall || searchedWords(call) == "" {

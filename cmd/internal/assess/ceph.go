@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
@@ -111,7 +111,7 @@ func (a *assessment) readLayout(ctx context.Context, host string, login oned.Cep
 	failures := make([]error, len(ceph.Questions))
 	var queries sync.WaitGroup
 	for i, question := range ceph.Questions {
-		script := "echo " + cephOutputBegins + "; " + libvirt.CommandLine(cephCommand(login, question.Command)...) + " || exit; echo"
+		script := "echo " + cephOutputBegins + "; " + shell.Join(cephCommand(login, question.Command)...) + " || exit; echo"
 		queries.Go(func() { outputs[i], failures[i] = a.reach(host).Script(ctx, script) })
 	}
 	queries.Wait()

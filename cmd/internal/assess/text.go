@@ -6,6 +6,7 @@ import (
 	"io"
 	"strconv"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
@@ -44,7 +45,7 @@ func (r Report) hostTable() terminal.Table {
 		if h.Counts.Wanted() == 0 {
 			restarts, room = "-", "-"
 		} else if h.WithoutRoom > 0 {
-			room = terminal.Red.Paint("not for " + countVMs(h.WithoutRoom))
+			room = terminal.Red.Paint("not for " + phrase.Count(h.WithoutRoom, "VM"))
 		}
 		ceph := string(h.Ceph)
 		if h.Ceph == CephStops {
@@ -88,17 +89,10 @@ func (r Report) conclusion() string {
 		Unknown:      "It is not known whether keepone fits this site, because some checks were not possible.",
 	}[r.Verdict]
 	if wanted := r.VMs.Wanted(); wanted > 0 {
-		text += fmt.Sprintf(" After the loss of their host, it would restart %d of %s.", r.VMs.Protected+r.VMs.BMCOnly, countVMs(wanted))
+		text += fmt.Sprintf(" After the loss of their host, it would restart %d of %s.", r.VMs.Protected+r.VMs.BMCOnly, phrase.Count(wanted, "VM"))
 	}
 	if r.VMs.BMCOnly > 0 {
 		text += fmt.Sprintf(" %d of those would stay down after a pulled plug.", r.VMs.BMCOnly)
 	}
 	return text + " Nothing was changed."
-}
-
-func countVMs(count int) string {
-	if count == 1 {
-		return "1 VM"
-	}
-	return fmt.Sprintf("%d VMs", count)
 }

@@ -6,8 +6,8 @@ package ceph
 import (
 	"net/netip"
 	"slices"
-	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -131,14 +131,7 @@ func (l Layout) hosts() []string {
 }
 
 // either joins names for a sentence: "n1, n2 or n3".
-func either(names []string) string { return joined(names, "or") }
+func either(names []string) string { return phrase.Enumerate(names, "or") }
 
 // all joins names for a sentence: "n1, n2 and n3".
-func all(names []string) string { return joined(names, "and") }
-
-func joined(names []string, word string) string {
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " " + word + " " + names[len(names)-1]
-}
+func all(names []string) string { return phrase.Enumerate(names, "and") }

@@ -4,8 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 )
 
 const day = 24 * time.Hour
@@ -54,12 +55,5 @@ func ExactDuration(d time.Duration) string {
 		}
 		return text
 	}
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
+	return phrase.DurationSetting(d)
 }

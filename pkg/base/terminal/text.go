@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 )
 
 // Style is the appearance of a text.
@@ -90,18 +92,7 @@ func LocalTime(text string) string {
 // Duration returns seconds in a short form: 0.4 s, 12 s, 5 min, 3 h, 2 d. Negative values count as 0:
 // a heartbeat can arrive while a status is being collected.
 func Duration(s float64) string {
-	d := time.Duration(max(0, s) * float64(time.Second))
-	switch {
-	case d < 10*time.Second:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%.0f s", d.Seconds())
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%.0f min", d.Minutes())
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%.0f h", d.Hours())
-	}
-	return fmt.Sprintf("%.0f d", d.Hours()/24)
+	return phrase.Short.Format(time.Duration(max(0, s) * float64(time.Second)))
 }
 
 // Wrap breaks each line of text between words, so that it fits into width columns.
@@ -250,8 +241,5 @@ func Names(names []string, word string) string {
 	if len(names) > most {
 		names = append(names[:most-1], fmt.Sprintf("%d more", len(names)-most+1))
 	}
-	if len(names) < 2 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:len(names)-1], ", ") + " " + word + " " + names[len(names)-1]
+	return phrase.Enumerate(names, word)
 }

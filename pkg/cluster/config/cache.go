@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -29,7 +30,7 @@ var cacheSettings = settingTable[core.CacheSpec]{name: "service.volume.cache", d
 	{
 		key: "size", kind: kindSize, byDefault: isRequired, example: `"20G"`,
 		about:  "At least `\"64M\"`",
-		value:  func(c core.CacheSpec) any { return formatSize(c.Size) },
+		value:  func(c core.CacheSpec) any { return phrase.SizeSetting(c.Size) },
 		effect: summarized,
 	},
 	{
@@ -51,7 +52,7 @@ func readCache(s section, mapper string) core.CacheSpec {
 		case err != nil:
 			s.problem("size", fmt.Sprintf("%s: %v", s.fullKey("size"), err))
 		case size < minCacheSize:
-			s.problem("size", fmt.Sprintf("%s is %s: it must be at least %s", s.fullKey("size"), text, formatSize(minCacheSize)))
+			s.problem("size", fmt.Sprintf("%s is %s: it must be at least %s", s.fullKey("size"), text, phrase.SizeSetting(minCacheSize)))
 		}
 		cache.Size = size
 	}
@@ -72,7 +73,7 @@ func formatCache(c core.CacheSpec) string {
 	if c == (core.CacheSpec{}) {
 		return ""
 	}
-	return formatSize(c.Size) + " in " + c.Group
+	return phrase.SizeSetting(c.Size) + " in " + c.Group
 }
 
 // ParseSize parses a size such as 512M, 20G or 1T, in powers of 1024 like Ceph.
@@ -80,7 +81,7 @@ func ParseSize(text string) (uint64, error) {
 	wrong := fmt.Errorf("%q is not a size: write a whole number with M, G or T, such as 20G", text)
 	if plain := strings.Join(strings.Fields(text), ""); plain != text {
 		if size, err := ParseSize(plain); err == nil { // not accepted, because older versions refuse the blank
-			wrong = fmt.Errorf("%q is not a size: write %s", text, formatSize(size))
+			wrong = fmt.Errorf("%q is not a size: write %s", text, phrase.SizeSetting(size))
 		}
 		return 0, wrong
 	}
@@ -97,17 +98,4 @@ func ParseSize(text string) (uint64, error) {
 		return 0, wrong
 	}
 	return n << shift, nil
-}
-
-// formatSize returns a size as ParseSize reads it.
-func formatSize(size uint64) string {
-	for _, unit := range []struct {
-		shift uint
-		name  string
-	}{{40, "T"}, {30, "G"}} {
-		if size >= 1<<unit.shift && size%(1<<unit.shift) == 0 {
-			return strconv.FormatUint(size>>unit.shift, 10) + unit.name
-		}
-	}
-	return strconv.FormatUint(size>>20, 10) + "M"
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -35,7 +36,7 @@ func checkMembers(doc document, opts Options) {
 		}
 		if len(node.Links) != len(doc.nodes[0].Links) && len(node.links) > 0 {
 			node.at.problem("links", fmt.Sprintf("node %s has %s and node %s has %s: each node needs one address for each link",
-				node.Name, count(len(node.Links), "link"), doc.nodes[0].Name, count(len(doc.nodes[0].Links), "link")))
+				node.Name, phrase.Count(len(node.Links), "link"), doc.nodes[0].Name, phrase.Count(len(doc.nodes[0].Links), "link")))
 		}
 	}
 	switch {
@@ -232,11 +233,4 @@ func checkFenceable(doc document, service servicePart) {
 		service.at.problem("fencing", fmt.Sprintf("service %s needs the proof bmc-off, but node %s has no [node.bmc]: "+
 			"add one, or accept the proof storage too (require = \"any\", proofs = [\"bmc-off\", \"storage\"])", service.Name, node.Name))
 	}
-}
-
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

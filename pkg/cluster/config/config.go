@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -126,7 +127,7 @@ func (p Problems) truncated() Problems {
 	if len(p) <= maxProblems {
 		return p
 	}
-	rest := Problem{File: p[0].File, Message: count(len(p)-maxProblems, "more problem") + " not shown"}
+	rest := Problem{File: p[0].File, Message: phrase.Count(len(p)-maxProblems, "more problem") + " not shown"}
 	return append(p[:maxProblems:maxProblems], rest)
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
@@ -142,13 +142,5 @@ func sameLinks(state core.State, req pki.JoinRequest) error {
 		return nil
 	}
 	return api.Refuse("the cluster document has the links %s for %s, and the node itself uses %s: correct the one that is wrong",
-		list(spec.Links), req.Name, list(req.Links))
-}
-
-func list(all []netip.Addr) string {
-	var texts []string
-	for _, address := range all {
-		texts = append(texts, address.String())
-	}
-	return strings.Join(texts, ", ")
+		phrase.List(spec.Links), req.Name, phrase.List(req.Links))
 }

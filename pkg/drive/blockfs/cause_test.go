@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Output of e2fsck -p 1.47.0, without the other lines.

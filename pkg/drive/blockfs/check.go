@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os/exec"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Exit codes of e2fsck(8) are a sum of bits.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Nodes may run different releases, and each must be able to check and mount a volume that another

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/bootfiles"
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // installTimeout is the timeout for the installation of about 100 packages over a slow line.

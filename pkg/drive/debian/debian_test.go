@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
+	"github.com/keepone-ha/keepone/internal/base/bootfiles"
 )
 
 func TestRelease(t *testing.T) {

@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // Host runs shell scripts on a KVM host, as root or as OpenNebula's user.
@@ -37,9 +35,6 @@ func (h Host) script(ctx context.Context, text string) ([]string, error) {
 
 // Script runs a shell script on the host, and returns the lines of its output. The script may `exit` only to report a failure.
 func (h Host) Script(ctx context.Context, text string) ([]string, error) { return h.script(ctx, text) }
-
-// CommandLine returns a command as it is written in a Script.
-func CommandLine(argv ...string) string { return shell.Join(argv...) }
 
 // Addresses are IP addresses of a host.
 type Addresses struct {

@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // Limit is the timeout for the queries to one host, whose libvirtd may hang.

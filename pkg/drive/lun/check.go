@@ -8,10 +8,10 @@ import (
 	"os/exec"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // Content returns the header, or nil for an empty LUN. It refuses a LUN that something else uses, or has written.

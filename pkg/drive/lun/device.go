@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // DeviceName returns the name of the device over the LUN, below a service's own one.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 )
 
 // sgHeader is struct sg_io_hdr of <scsi/sg.h>.

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // Tended remembers for each LUN on which paths the holder's key was found.

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/takeovertest"
 )
 

@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // A thin volume has a volume group of LVM after the Area. No node finds that group on the LUN itself, only on a

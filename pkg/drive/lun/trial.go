@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 )
 
 // checkTarget finds out whether the target can give a storage proof, and changes nothing on it. It fails for a

@@ -12,9 +12,9 @@ import (
 
 	golxc "github.com/lxc/go-lxc"
 
-	"github.com/keepone-ha/keepone/pkg/internal/apparmor"
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/internal/drive/apparmor"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 const sysNet = "/sys/class/net"

@@ -11,7 +11,7 @@ import (
 
 	golxc "github.com/lxc/go-lxc"
 
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/internal/base/fault"
 )
 
 // isolate removes each way out of the container from its configuration: links, shared namespaces,

@@ -17,11 +17,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // TestMain also runs as the short-lived process that starts a container.

@@ -12,8 +12,8 @@ import (
 	golxc "github.com/lxc/go-lxc"
 	"github.com/vishvananda/netlink"
 
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/fault"
 )
 
 // linkItems returns the configuration of the container's links. The service's own link replaces

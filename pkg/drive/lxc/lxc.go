@@ -18,9 +18,9 @@ import (
 	golxc "github.com/lxc/go-lxc"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Options of a start. LXC takes the last part of Dir as the container's name and the rest as its

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
 )
 
 // invalidRule makes apparmor_parser reject a profile before it compiles or loads anything.

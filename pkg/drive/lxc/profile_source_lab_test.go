@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // pretendAppArmor makes LXC generate profiles on any kernel. Its parser loads nothing: it copies the source, with

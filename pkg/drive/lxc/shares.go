@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/share"
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/share"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // checkShares returns within share.Timeout.

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // StandaloneConfig returns the config with which LXC itself runs the container of a service from dir. own is the config on the

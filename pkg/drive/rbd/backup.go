@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 const (

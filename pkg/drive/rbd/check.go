@@ -12,9 +12,9 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // harmless is the address that Check blocklists to test the permission to do so: a documentation address (RFC

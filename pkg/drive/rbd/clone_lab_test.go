@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 )
 
 // TestClone: a snapshot is cloned beside the image's holder, which keeps its lock. The clone has the

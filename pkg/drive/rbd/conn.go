@@ -22,12 +22,12 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Conn is one client of the cluster. Its methods are for one goroutine at a time.

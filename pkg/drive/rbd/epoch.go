@@ -32,8 +32,8 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // epochKey is the image's metadata key; `rbd image-meta get IMAGE keepone.epoch` shows it.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 )
 
 // plain are the arguments for an image with the features that keepone uses.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/ceph/go-ceph/rados"
 
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // This file finds the locks that the VMs of one machine hold. It reads the header objects directly, because opening an image

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 func TestGuestLocksOfOneMachine(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/ceph/go-ceph/rados"
 	"github.com/ceph/go-ceph/rbd"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // LockOwners returns the clients that have the exclusive lock of a virtual machine's disk, POOL/IMAGE. It needs

@@ -9,8 +9,8 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Holder is the new holder's data client. It implements takeover.Holder, and imagefs.Device once it has the lock.

@@ -17,12 +17,12 @@ import (
 
 	"github.com/ceph/go-ceph/rbd"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // clientAt returns a client on another host, which has a loopback address of its own.

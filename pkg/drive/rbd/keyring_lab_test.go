@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 )
 
 // TestKeyTooNewForLibrary uses the type 3, which no version of Ceph knows. The libraries of Ceph 16 and 18 fail before

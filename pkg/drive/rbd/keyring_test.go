@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 )
 
 const goodKeyring = "[client.ha]\n\tkey = AQCQgSlruA6rCRAArLV1p/pVW4p3GNlvFikJsg==\n"

@@ -7,10 +7,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // absentOSD is an OSD that no cluster of keepone's size has. Marking it down changes nothing.

@@ -12,12 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // runSetup runs the script of `keepone ceph setup` as admin, with dir in place of /etc/ceph.

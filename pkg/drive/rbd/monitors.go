@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // addMonitors makes the client also try the monitors that Ceph has reported earlier.

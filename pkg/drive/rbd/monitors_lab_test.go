@@ -8,9 +8,9 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // TestLostMonitor: ceph.conf names only a monitor that is lost. Clients and Ceph's programs find the

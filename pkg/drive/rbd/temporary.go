@@ -7,8 +7,8 @@ import (
 
 	"github.com/ceph/go-ceph/rbd"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // temporaryKey is in the metadata of an image that a drill fills from backups. It contains the name of the

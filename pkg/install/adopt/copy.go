@@ -19,7 +19,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/internal/ssh"
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/drive/ssh"
 )
 
 // Progress is the progress of one pass of the copy. Files that are already in the volume count as missing, so a
@@ -96,7 +97,7 @@ func ownRsync(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read version of rsync: %w", err)
 	}
-	return firstLine(string(out)), nil
+	return phrase.FirstLine(string(out)), nil
 }
 
 // args returns rsync's arguments for one pass into dir.
@@ -183,16 +184,11 @@ func passError(ctx context.Context, err error, messages string, strict bool) err
 	case code == rsyncVanished, code == rsyncPartial && !strict:
 		return nil
 	case code == rsyncPartial, code == rsyncIO:
-		return fmt.Errorf("copy: rsync could not copy all files: %s", firstLine(messages))
+		return fmt.Errorf("copy: rsync could not copy all files: %s", phrase.FirstLine(messages))
 	case code == ssh.ExitLost, code == 12, code == 30, code == 35: // protocol stream, timeouts
-		return fmt.Errorf("copy: %w: %s", ErrUnreachable, firstLine(messages))
+		return fmt.Errorf("copy: %w: %s", ErrUnreachable, phrase.FirstLine(messages))
 	}
-	return fmt.Errorf("copy: rsync: %w: %s", err, firstLine(messages))
-}
-
-func firstLine(text string) string {
-	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
-	return line
+	return fmt.Errorf("copy: rsync: %w: %s", err, phrase.FirstLine(messages))
 }
 
 // forceComparison makes the next pass compare the contents of files that rsync would consider equal by size and time.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -134,15 +135,15 @@ func (p *Plan) database(f Front, service core.ServiceSpec) {
 	}
 	switch {
 	case f.probe.noAccount != nil:
-		p.note("The database account could not be checked on %s: %v. Make sure that %s accepts it from %s.", f.Host, f.probe.noAccount, at, join(own))
+		p.note("The database account could not be checked on %s: %v. Make sure that %s accepts it from %s.", f.Host, f.probe.noAccount, at, phrase.List(own))
 	case !slices.ContainsFunc(own, func(address netip.Addr) bool { return accountCovers(f.probe.account, address) }):
 		p.note("Warning: %s logs in to the database as %s, which does not match %s. Unless another account does, the new front-end will not start. "+
-			"Before the switch, create the same user for that address on %s, with the same password and grants.", f.Host, f.probe.account, join(own), at)
+			"Before the switch, create the same user for that address on %s, with the same password and grants.", f.Host, f.probe.account, phrase.List(own), at)
 	default:
 		p.note("The database account %s matches the address of the service.", f.probe.account)
 	}
 	if f.probe.noRoute != nil {
-		p.note("Warning: this node can't connect to the database: %v. Make sure that routes and firewalls let %s reach port %s of %s.", f.probe.noRoute, join(own), f.probe.port, at)
+		p.note("Warning: this node can't connect to the database: %v. Make sure that routes and firewalls let %s reach port %s of %s.", f.probe.noRoute, phrase.List(own), f.probe.port, at)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
 // Describe returns what was found on the old machine and what the adoption would do, for an
@@ -24,10 +26,10 @@ func Describe(f Front, p Plan) string {
 	}
 	row("Database", "%s", databaseText(f))
 	if p.Bytes > 0 { // unknown if a zone is refused before its leader is found
-		row("To copy", "%s", sizeText(p.Bytes))
+		row("To copy", "%s", terminal.Size(p.Bytes))
 	}
 	for _, store := range f.Stores {
-		row("Datastore", "%s, %s", store.Path, sizeText(store.Bytes))
+		row("Datastore", "%s, %s", store.Path, terminal.Size(store.Bytes))
 	}
 	var addresses, ports []string
 	for _, a := range f.Addresses {
@@ -61,7 +63,7 @@ func databaseText(f Front) string {
 	}
 	for _, d := range f.Databases {
 		if d.Path == f.databaseFiles() {
-			name += fmt.Sprintf(", %s in %s", sizeText(d.Bytes), d.Path)
+			name += fmt.Sprintf(", %s in %s", terminal.Size(d.Bytes), d.Path)
 		}
 	}
 	return name

@@ -3,7 +3,6 @@ package adopt
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"net/netip"
 	"path"
 	"regexp"
@@ -315,11 +314,4 @@ func (f Front) OtherAddresses(not []netip.Addr) []string {
 // below reports whether a path is dir or in it.
 func below(at, dir string) bool {
 	return at == dir || dir == "/" || strings.HasPrefix(at, path.Clean(dir)+"/")
-}
-
-func sizeText(bytes uint64) string {
-	if bytes < 1e9 {
-		return fmt.Sprintf("%.0f MB", float64(bytes)/1e6)
-	}
-	return fmt.Sprintf("%.1f GB", float64(bytes)/1e9)
 }

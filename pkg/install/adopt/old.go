@@ -13,9 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/drive/ssh"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
-	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 )
 
 //go:embed inspect.sh
@@ -60,7 +61,7 @@ func (m Machine) Inspect(ctx context.Context) (Front, error) {
 	if err != nil {
 		return f, err
 	}
-	f.Greeting = firstLine(greeting)
+	f.Greeting = phrase.FirstLine(greeting)
 	if f.Resolver == "" {
 		f.ResolverOfNode = true
 		if f.Resolver, err = debian.NodeResolvConf(); err != nil {

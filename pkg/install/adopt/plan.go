@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
 )
@@ -151,11 +152,11 @@ func (p *Plan) addresses(f Front, service core.ServiceSpec) {
 		return
 	}
 	if len(p.Yield) == 0 {
-		p.note("The front-end gets a new address: %s. Hosts, guests and users that use the address of %s must be changed.", join(own), f.Host)
+		p.note("The front-end gets a new address: %s. Hosts, guests and users that use the address of %s must be changed.", phrase.List(own), f.Host)
 		return
 	}
 	if !slices.Contains(p.Yield, f.SSH) {
-		p.note("%s gives %s to the service, and stays reachable at %s.", f.Host, join(p.Yield), f.SSH)
+		p.note("%s gives %s to the service, and stays reachable at %s.", f.Host, phrase.List(p.Yield), f.SSH)
 		return
 	}
 	others := f.OtherAddresses(p.Yield)
@@ -174,14 +175,6 @@ func (f Front) device(address netip.Addr) string {
 		}
 	}
 	return "DEVICE"
-}
-
-func join(addresses []netip.Addr) string {
-	texts := make([]string, 0, len(addresses))
-	for _, a := range addresses {
-		texts = append(texts, a.String())
-	}
-	return strings.Join(texts, ", ")
 }
 
 // files decides what is copied.

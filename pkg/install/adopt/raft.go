@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/url"
 	"slices"
+
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 )
 
 // States of a server in the response to one.zone.raftstatus.
@@ -37,7 +39,7 @@ func parseRaftStatus(text string) (raftStatus, error) {
 	hasRole := r.ServerID != nil && r.State != nil
 	hasTerms := r.Term != nil && r.LogTerm != nil
 	if err != nil || !hasRole || !hasTerms {
-		return raftStatus{}, fmt.Errorf("response is not a Raft status: %q", firstLine(text))
+		return raftStatus{}, fmt.Errorf("response is not a Raft status: %q", phrase.FirstLine(text))
 	}
 	return raftStatus{*r.ServerID, *r.State, *r.Term, *r.LogTerm}, nil
 }

@@ -8,8 +8,9 @@ import (
 	"os"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/drive/ssh"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
@@ -85,7 +86,7 @@ func (s *Site) Dial(ctx context.Context) (io.ReadWriteCloser, error) { return s.
 // Login returns the user and the password with which OpenNebula's own tools log in.
 func (s *Site) Login(ctx context.Context) (user, password string, err error) {
 	session, err := s.machine.session(ctx)
-	user, password, _ = strings.Cut(firstLine(session), ":")
+	user, password, _ = strings.Cut(phrase.FirstLine(session), ":")
 	return user, password, err
 }
 

@@ -14,8 +14,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
-	"github.com/keepone-ha/keepone/pkg/internal/ssh"
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/internal/drive/ssh"
 )
 
 const (
@@ -134,7 +135,7 @@ func (m Machine) run(ctx context.Context, stdin io.Reader, argv ...string) (gree
 	}
 	greeting, out, found := strings.Cut(all, outputBegins+"\n")
 	if !found {
-		return "", "", fmt.Errorf("%w: it prints %q", errNoShell, firstLine(all))
+		return "", "", fmt.Errorf("%w: it prints %q", errNoShell, phrase.FirstLine(all))
 	}
 	return greeting, out, err
 }

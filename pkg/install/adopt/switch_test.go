@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 )
 
 // fakeSSH carries out a command in the folder of an oldMachine. The connection breaks at the call
@@ -203,7 +205,7 @@ func TestGreeting(t *testing.T) {
 		t.Errorf("greeting %q, state %q, %v", greeting, state, err)
 	}
 	f := readFront(t)
-	f.Greeting = firstLine(greeting)
+	f.Greeting = phrase.FirstLine(greeting)
 	if p := MakePlan(f, serviceAt("10.77.0.51/24"), false); len(p.Refusals) != 1 || !strings.Contains(p.Refusals[0], `prints "Welcome to old" before each command`) {
 		t.Errorf("refused: %q", p.Refusals)
 	}

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -262,9 +263,9 @@ func (p *Plan) floatingAddresses(floating []netip.Addr, service core.ServiceSpec
 	case len(lost) == 0:
 	case len(lost) == len(floating):
 		p.refuse("the service %s does not have the floating address of the zone, %s, which hosts, guests and users depend on. "+
-			"Add it to addresses in [service.network] of the cluster document", service.Name, join(floating))
+			"Add it to addresses in [service.network] of the cluster document", service.Name, phrase.List(floating))
 	default:
-		p.note("No machine will have these floating addresses after the switch: %s. To keep them, add them to addresses in [service.network].", join(lost))
+		p.note("No machine will have these floating addresses after the switch: %s. To keep them, add them to addresses in [service.network].", phrase.List(lost))
 	}
 }
 

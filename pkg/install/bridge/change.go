@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
@@ -263,7 +264,7 @@ func (p Plan) works(ctx context.Context, before []item) error {
 		return fmt.Errorf("%s. If a script or a person has added that, move it into the configuration of %s first", describe(lost), p.Port)
 	}
 	if len(answering(ctx, p.Bridge, p.Neighbours)) == 0 {
-		return fmt.Errorf("%s does not respond on %s", joined(p.Neighbours), p.Bridge)
+		return fmt.Errorf("%s does not respond on %s", phrase.List(p.Neighbours), p.Bridge)
 	}
 	return nil
 }
@@ -282,12 +283,4 @@ func answering(ctx context.Context, through string, neighbours []netip.Addr) []n
 		}
 	}
 	return found
-}
-
-func joined(addresses []netip.Addr) string {
-	var texts []string
-	for _, address := range addresses {
-		texts = append(texts, address.String())
-	}
-	return strings.Join(texts, ", ")
 }

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )

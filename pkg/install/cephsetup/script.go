@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // Script is what `keepone ceph setup` prints: a shell script.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -153,11 +154,7 @@ func parseLinks(text string) ([]netip.Addr, error) {
 
 // JoinAddresses returns the addresses as a list with commas.
 func JoinAddresses(all []netip.Addr) string {
-	texts := make([]string, 0, len(all))
-	for _, address := range all {
-		texts = append(texts, address.String())
-	}
-	return strings.Join(texts, ", ")
+	return phrase.List(all)
 }
 
 // LocalAddresses returns the addresses of this machine's interfaces.

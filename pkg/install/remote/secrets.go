@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/internal/ssh"
+	"github.com/keepone-ha/keepone/internal/drive/ssh"
 )
 
 // secretFiles are files on a node that exist only as long as one ssh session.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/internal/readahead"
+	"github.com/keepone-ha/keepone/internal/node/readahead"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 

@@ -1,6 +1,6 @@
 package worker
 
-import "github.com/keepone-ha/keepone/pkg/internal/storage"
+import "github.com/keepone-ha/keepone/internal/base/storage"
 
 // CephUser is the user with which a daemon's helpers connect to Ceph.
 type CephUser = storage.CephUser

@@ -1,6 +1,6 @@
 package worker
 
-import "github.com/keepone-ha/keepone/pkg/internal/fault"
+import "github.com/keepone-ha/keepone/internal/base/fault"
 
 // Failure is an error from a driver or a helper process, with a Code for programs and a message for operators.
 type Failure = fault.Failure

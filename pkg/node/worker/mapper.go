@@ -3,8 +3,8 @@ package worker
 import (
 	"context"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 )
 
 // CheckKernelMapper returns why the mapper krbd can't map an image on this node with the key in ceph.Keyring, or

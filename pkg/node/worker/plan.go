@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
 )
 
 // Takeover lists what the new holder cuts off before it takes the lock. A grant is committed only

@@ -1,6 +1,6 @@
 package worker
 
-import "github.com/keepone-ha/keepone/pkg/internal/storage"
+import "github.com/keepone-ha/keepone/internal/base/storage"
 
 // The requests and results of the storage drivers. Package storage describes their fields.
 type (
@@ -39,15 +39,6 @@ const CephTimeout = storage.CephTimeout
 
 // AdoptionUndone is the value of Image.Adoption after an adoption was undone.
 const AdoptionUndone = storage.AdoptionUndone
-
-// LeftMark returns the value of Image.Adoption after `keepone leave` has made the copy with that ID.
-func LeftMark(copyID string) string { return storage.LeftMark(copyID) }
-
-// IsLeft reports whether Image.Adoption is a LeftMark.
-func IsLeft(adoption string) bool { return storage.IsLeft(adoption) }
-
-// LeftReason returns why no node starts such a volume, without a subject.
-func LeftReason(since string) string { return storage.LeftReason(since) }
 
 // CopyReason returns the message for an image that is a mirror's read-only copy.
 func CopyReason(name string) string { return storage.CopyReason(name) }

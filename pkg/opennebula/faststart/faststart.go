@@ -7,7 +7,7 @@ import (
 	"embed"
 	"path"
 
-	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
+	"github.com/keepone-ha/keepone/internal/base/bootfiles"
 )
 
 //go:embed files

@@ -6,7 +6,7 @@ package hostsocket
 import (
 	"path/filepath"
 
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
 )
 
 const (

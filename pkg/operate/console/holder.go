@@ -7,8 +7,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // RunsElsewhere returns the refusal of a command that needs the container of a service on this node. It names the same command

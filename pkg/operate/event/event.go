@@ -9,8 +9,8 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -84,7 +84,7 @@ func (r Record) Text(service string) string {
 		}
 		return fmt.Sprintf("%s can take over %s again", r.Node, service)
 	case MaintenanceOn:
-		return fmt.Sprintf("maintenance mode is on for %s, by %s", shortDuration(r.Duration), r.Author())
+		return fmt.Sprintf("maintenance mode is on for %s, by %s", phrase.DurationSetting(r.Duration), r.Author())
 	case MaintenanceOff:
 		return "maintenance mode is off"
 	}
@@ -97,17 +97,6 @@ func (r Record) Author() string {
 		return Person(r.By)
 	}
 	return r.By
-}
-
-// shortDuration formats a duration without trailing zero units: 1h, not 1h0m0s.
-func shortDuration(d time.Duration) string {
-	switch {
-	case d == 0 || d%time.Minute != 0:
-		return d.String()
-	case d%time.Hour == 0:
-		return fmt.Sprintf("%dh", d/time.Hour)
-	}
-	return strings.TrimSuffix(d.String(), "0s")
 }
 
 // Subject returns a service as the subject of a sentence. The only service of a cluster is called the front-end.

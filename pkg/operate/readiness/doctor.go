@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
@@ -215,7 +216,7 @@ func (e *examination) hears(name core.NodeName) {
 	if len(missing) > 0 {
 		problem = fmt.Sprintf("it receives no heartbeats from %s, which would count as lost if it became the leader: %s", strings.Join(missing, ", "), openPort)
 	}
-	e.add(name, "receives heartbeats from the others", problem, joinNames(report.HeartbeatsFrom))
+	e.add(name, "receives heartbeats from the others", problem, phrase.List(report.HeartbeatsFrom))
 }
 
 // fencing checks whether the other nodes could fence a node for each service that it may hold.
@@ -280,7 +281,7 @@ func (e *examination) nextHolders() {
 			}
 			problem = strings.Join(list, "; ")
 		}
-		e.add("", "next holder of "+string(name), problem, joinNames(candidates)+" could run it")
+		e.add("", "next holder of "+string(name), problem, phrase.List(candidates)+" could run it")
 	}
 }
 
@@ -321,12 +322,4 @@ func (e *examination) versions() {
 	default:
 		e.add("", "versions", "", list[0])
 	}
-}
-
-func joinNames(names []core.NodeName) string {
-	list := make([]string, 0, len(names))
-	for _, name := range names {
-		list = append(list, string(name))
-	}
-	return strings.Join(list, ", ")
 }

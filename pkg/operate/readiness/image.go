@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
@@ -16,8 +17,8 @@ import (
 func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) string {
 	name := svc.Volume.Name()
 	switch {
-	case worker.IsLeft(image.Adoption):
-		return "image " + name + " " + worker.LeftReason(image.Making)
+	case storage.IsLeft(image.Adoption):
+		return "image " + name + " " + storage.LeftReason(image.Making)
 	case image.Adoption == worker.AdoptionUndone:
 		return fmt.Sprintf("image %s is left over from an adoption that was undone, and the old front-end is running: `rbd rm %[1]s` removes it before another adoption. "+
 			"Without Ceph's admin key, add --id and keepone's Ceph user", name)

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 )
 
 // modulesTimeout is the timeout for loading the kernel's modules. It is separate from Ceph's timeouts, so that a node

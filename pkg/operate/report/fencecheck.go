@@ -5,8 +5,8 @@ import (
 	"io"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 )
 
 // FenceCheckText writes a FenceCheck as text.

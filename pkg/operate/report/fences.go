@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )

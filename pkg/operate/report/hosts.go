@@ -1,8 +1,8 @@
 package report
 
 import (
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 )
 
 // printHosts writes a table if there are hosts.

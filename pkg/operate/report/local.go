@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 )
 
 // LocalStatus is the output of `keepone status -o json` if keeponed does not respond. It contains what one node

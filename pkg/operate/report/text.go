@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/diagnosis"
 )
 
 // layout says what a status omits to fit on a screen. Each step includes the omissions of the steps before it.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 

@@ -10,9 +10,9 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/keepone-ha/keepone/internal/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
-	"github.com/keepone-ha/keepone/pkg/internal/apparmor"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )

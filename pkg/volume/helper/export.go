@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive"
@@ -83,10 +84,10 @@ func (j lunJob) exportableHeader(ctx context.Context, to volume.Copy) (*lun.Head
 // checkExportable refuses a volume whose files are not those that the service would start with, or that has another copy.
 func checkExportable(v worker.Volume, to volume.Copy, making, adoption, rollback string) error {
 	switch {
-	case worker.IsLeft(adoption) && adoption != worker.LeftMark(to.ID) && !to.ReplacesOther: // I1
+	case storage.IsLeft(adoption) && adoption != storage.LeftMark(to.ID) && !to.ReplacesOther: // I1
 		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the container has left the volume %s at %s, and may run on "+
 			"the node that `keepone history` names. Only if it is gone permanently, add --force", v.Spec.Name(), making)}
-	case making != "" && !worker.IsLeft(adoption):
+	case making != "" && !storage.IsLeft(adoption):
 		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s is incomplete: see `keepone status`", v.Spec.Name())}
 	case rollback != "":
 		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s has an unfinished rollback: start the service first", v.Spec.Name())}

@@ -19,9 +19,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
-	"github.com/keepone-ha/keepone/pkg/internal/apparmor"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -27,7 +28,7 @@ func (v View) Certificates() []field {
 		if left > 0 {
 			text = "expires on " + day
 			if days := int(left / (24 * time.Hour)); days < 2*365 {
-				text += ", in " + plural(days, "day", "days")
+				text += ", in " + phrase.CountWith(days, "day", "days")
 			}
 		}
 		list = append(list, field{n.Name, text, left < certificateWarning})

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -139,12 +140,12 @@ func (o *outcome) addVMs(vms []*vm, target func(*vm) string) {
 		}
 	}
 	if len(stay) > 0 {
-		o.staysDown = append(o.staysDown, plural(len(stay), "VM", "VMs"))
-		o.Lines = append(o.Lines, label{plural(len(stay), "VM stays", "VMs stay") + " down: " + plainText(firstNames(stay)) + ".", urgencySoon})
+		o.staysDown = append(o.staysDown, phrase.CountWith(len(stay), "VM", "VMs"))
+		o.Lines = append(o.Lines, label{phrase.CountWith(len(stay), "VM stays", "VMs stay") + " down: " + plainText(firstNames(stay)) + ".", urgencySoon})
 	}
 	if moving > 0 {
-		o.moves = append(o.moves, plural(moving, "VM", "VMs"))
-		o.Lines = append(o.Lines, label{plural(moving, "VM restarts", "VMs restart") + " on " + targetsText(starts) + ".", urgencyNone})
+		o.moves = append(o.moves, phrase.CountWith(moving, "VM", "VMs"))
+		o.Lines = append(o.Lines, label{phrase.CountWith(moving, "VM restarts", "VMs restart") + " on " + targetsText(starts) + ".", urgencyNone})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -101,9 +102,9 @@ func (all *tiles) addHosts(hosts []tile, q Query) {
 			atRisk++
 		}
 	}
-	all.Fold = plural(len(all.Folded), "standalone host has", "standalone hosts have") + " no known problem"
+	all.Fold = phrase.CountWith(len(all.Folded), "standalone host has", "standalone hosts have") + " no known problem"
 	if withProblem > 0 {
-		all.Fold = fmt.Sprintf("%s, %d with a problem", plural(len(all.Folded), "more standalone host", "more standalone hosts"), withProblem)
+		all.Fold = fmt.Sprintf("%s, %d with a problem", phrase.CountWith(len(all.Folded), "more standalone host", "more standalone hosts"), withProblem)
 	}
 	if atRisk > 0 {
 		all.Fold += fmt.Sprintf(". %d of them would leave VMs down after a failure", atRisk)
@@ -163,9 +164,9 @@ func vmCountText(running, down int, mayRun, isCurrent bool) string {
 	}
 	switch {
 	case running > 0 && !isCurrent:
-		parts = append(parts, plural(running, "VM", "VMs")+" at the last check")
+		parts = append(parts, phrase.CountWith(running, "VM", "VMs")+" at the last check")
 	case running > 0:
-		parts = append(parts, plural(running, "VM runs", "VMs run"))
+		parts = append(parts, phrase.CountWith(running, "VM runs", "VMs run"))
 	case down == 0:
 		return "No VM"
 	}
@@ -178,7 +179,7 @@ func (d CephDaemons) text() string {
 		parts = append(parts, "monitor")
 	}
 	if d.OSDs > 0 {
-		parts = append(parts, plural(d.OSDs, "OSD", "OSDs"))
+		parts = append(parts, phrase.CountWith(d.OSDs, "OSD", "OSDs"))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -103,9 +104,9 @@ func runningText(counts opennebula.ProtectionCounts) string {
 	case counts.Protected == running:
 		return fmt.Sprintf("%d VMs run, all are protected", running)
 	case counts.Protected == 0:
-		return plural(running, "VM runs", "VMs run") + ", none is protected"
+		return phrase.CountWith(running, "VM runs", "VMs run") + ", none is protected"
 	}
-	return fmt.Sprintf("%d VMs run, %s protected", running, plural(counts.Protected, "is", "are"))
+	return fmt.Sprintf("%d VMs run, %s protected", running, phrase.CountWith(counts.Protected, "is", "are"))
 }
 
 // servicesText returns a sentence about which services are running.
@@ -139,7 +140,7 @@ func (v View) servicesText() string {
 	case len(down) > 0:
 		return fmt.Sprintf("%d of %d services are down: %s", len(down), len(services), terminal.Names(down, "and"))
 	case len(uncertain) > 0:
-		return fmt.Sprintf("%s can't tell whether %s", v.Status.Seen.By, plural(len(uncertain), "service runs", "services run"))
+		return fmt.Sprintf("%s can't tell whether %s", v.Status.Seen.By, phrase.CountWith(len(uncertain), "service runs", "services run"))
 	}
 	running := 0
 	for _, s := range services {
@@ -214,7 +215,7 @@ func (v View) toDo() (urgency, string) {
 	case v.Status.Maintenance != nil:
 		return urgencySoon, "Failover is suspended: maintenance mode is on."
 	case count[core.SeverityWarning] > 0:
-		return urgencySoon, "Nothing is urgent. " + plural(count[core.SeverityWarning], "problem needs", "problems need") + " attention soon."
+		return urgencySoon, "Nothing is urgent. " + phrase.CountWith(count[core.SeverityWarning], "problem needs", "problems need") + " attention soon."
 	case v.Roll != nil:
 		return urgencyWait, "This is planned work. You don't have to do anything."
 	case len(cards) == 0 && v.Status.Tolerance.Answer == report.ToleranceNo:
@@ -224,9 +225,9 @@ func (v View) toDo() (urgency, string) {
 	case len(shown) == 1:
 		return urgencyNone, "You don't have to do anything now. " + shown[0].Title + "."
 	case len(shown) > 0:
-		return urgencyNone, "You don't have to do anything now. There are " + plural(len(shown), "notice", "notices") + " below."
+		return urgencyNone, "You don't have to do anything now. There are " + phrase.CountWith(len(shown), "notice", "notices") + " below."
 	case len(cards) > 0:
-		return urgencyNone, "You don't have to do anything now. " + plural(len(cards), "known problem is", "known problems are") + " muted."
+		return urgencyNone, "You don't have to do anything now. " + phrase.CountWith(len(cards), "known problem is", "known problems are") + " muted."
 	}
 	return urgencyNone, "Nothing is wrong. You don't have to do anything. " + terminal.Sentence(v.Status.Tolerance.Text())
 }
@@ -260,12 +261,4 @@ func (v View) silence(node string) (silent time.Duration, lost bool) {
 func parseTime(text string) (at time.Time, known bool) {
 	at, err := time.Parse(time.RFC3339, text)
 	return at, err == nil
-}
-
-// plural returns "1 node" or "2 nodes".
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -71,9 +72,9 @@ func (v View) VMs() *vmTable {
 	for _, m := range found[first:end] {
 		t.Rows = append(t.Rows, v.vmRow(m))
 	}
-	t.Count = plural(len(found), "VM", "VMs")
+	t.Count = phrase.CountWith(len(found), "VM", "VMs")
 	if len(found) < len(index.all) {
-		t.Count = fmt.Sprintf("%d of %s", len(found), plural(len(index.all), "VM", "VMs"))
+		t.Count = fmt.Sprintf("%d of %s", len(found), phrase.CountWith(len(index.all), "VM", "VMs"))
 	}
 	if len(found) > vmsPerPage {
 		t.Count += fmt.Sprintf(", showing %d to %d", first+1, end)
@@ -217,9 +218,9 @@ func (v View) protectionCard() (report.Card, bool) {
 	if !index.isCurrent || len(lacking) == 0 || isExplained {
 		return report.Card{}, false
 	}
-	c := report.Card{ID: protectionCardID, Severity: core.SeverityInfo, Title: plural(len(lacking), "VM is", "VMs are") + " not fully protected"}
+	c := report.Card{ID: protectionCardID, Severity: core.SeverityInfo, Title: phrase.CountWith(len(lacking), "VM is", "VMs are") + " not fully protected"}
 	if index.counts.Unprotected == len(lacking) {
-		c.Title = plural(len(lacking), "VM is", "VMs are") + " not protected"
+		c.Title = phrase.CountWith(len(lacking), "VM is", "VMs are") + " not protected"
 	}
 	c.Title += ": " + plainText(firstNames(names))
 	if index.atRisk > 0 { // as in notifications
@@ -253,7 +254,7 @@ func adviceFor(groups []opennebula.ReasonGroup, most int) []string {
 func namesOrCount(group opennebula.ReasonGroup) string {
 	const most = 3
 	if group.Count > most {
-		return plural(group.Count, "VM", "VMs")
+		return phrase.CountWith(group.Count, "VM", "VMs")
 	}
 	return group.VMs()
 }

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/internal/base/shell"
 )
 
 // Host runs a shell script on a KVM host, as OpenNebula's user.
@@ -42,9 +44,9 @@ const (
 // run runs a script with arguments, and writes only the script's own output to out.
 func (h Host) run(ctx context.Context, in io.Reader, out io.Writer, script string, args ...string) error {
 	text := "set -e; export LC_ALL=C; echo keepone-begin\n" + script + "\necho keepone-end"
-	words := []string{"sh", "-c", quote(text), "sh"}
+	words := []string{"sh", "-c", shell.Quote(text), "sh"}
 	for _, arg := range args {
-		words = append(words, quote(arg))
+		words = append(words, shell.Quote(arg))
 	}
 	marked := &markedOutput{out: out}
 	if err := h(ctx, strings.Join(words, " "), in, marked); err != nil {
@@ -55,8 +57,6 @@ func (h Host) run(ctx context.Context, in io.Reader, out io.Writer, script strin
 	}
 	return nil
 }
-
-func quote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
 // markedOutput passes on what comes after beginMark, and holds back enough for endMark.
 type markedOutput struct {

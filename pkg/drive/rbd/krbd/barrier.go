@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/internal/base/fault"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // mapped makes a kernel that has an image mapped, and an rbd program that prints its device and writes down how it

@@ -1,13 +1,13 @@
 // Package rollback exports the rules by which a volume is rolled back to a snapshot. The implementation
-// is in pkg/internal/rollback, below the drivers that use it. The simulator, which is outside of pkg,
+// is in internal/base/rollback, below the drivers that use it. The simulator, which is outside of pkg,
 // imports this package.
 package rollback
 
 import (
 	"context"
 
+	"github.com/keepone-ha/keepone/internal/base/rollback"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/internal/rollback"
 )
 
 // Image is a volume with its snapshots and its stored rollback request.

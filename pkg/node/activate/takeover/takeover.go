@@ -1,13 +1,13 @@
 // Package takeover exports the protocol by which a volume changes holders. The implementation is in
-// pkg/internal/takeover, below the drivers that use it. Programs and the simulator, which are outside
+// internal/base/takeover, below the drivers that use it. Programs and the simulator, which are outside
 // of pkg, import this package.
 package takeover
 
 import (
 	"context"
 
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -96,15 +97,8 @@ func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.N
 		if sum == 0 {
 			return ""
 		}
-		return fmt.Sprintf("OpenNebula still runs %s there, which `keepone drain %s --guests` migrates", virtualMachines(sum), node)
+		return fmt.Sprintf("OpenNebula still runs %s there, which `keepone drain %s --guests` migrates", phrase.Count(sum, "virtual machine"), node)
 	}
-}
-
-func virtualMachines(n int) string {
-	if n == 1 {
-		return "1 virtual machine"
-	}
-	return fmt.Sprintf("%d virtual machines", n)
 }
 
 // moveGuests makes every front-end migrate its VMs from a node. It stops when its caller disconnects.
@@ -281,7 +275,7 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 		}
 		e.noteMigrations(guests, now)
 		e.resched(ctx, guests)
-		say(fmt.Sprintf("%s left on %s: %s", virtualMachines(len(guests)), e.node, guestNames(guests)))
+		say(fmt.Sprintf("%s left on %s: %s", phrase.Count(len(guests), "virtual machine"), e.node, guestNames(guests)))
 		if err := clock.Pause(ctx, max(guestsEvery, access.RestFactor*took)); err != nil {
 			return opennebula.GuestsMoved{}, fmt.Errorf("OpenNebula continues to migrate the virtual machines: %w", context.Cause(ctx))
 		}

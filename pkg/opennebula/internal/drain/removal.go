@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -48,7 +49,7 @@ func (s *Server) dependentVMs(ctx context.Context, c requests.Caller, state *cor
 	defer cancel()
 	listed, err := requests.Ask[guestCount](ctx, s.Server, c, holder, workCountGuests, order, func(string) {})
 	if err != nil || listed.Running > 0 {
-		return cmp.Or(listed.Names, virtualMachines(listed.Running)), err
+		return cmp.Or(listed.Names, phrase.Count(listed.Running, "virtual machine")), err
 	}
 	now := s.Cluster.State() // a restart is stored before OpenNebula lists the VM elsewhere
 	loss, _ = opennebula.Losses.Get(&now, opennebula.LossKey(order.Service, order.Node))

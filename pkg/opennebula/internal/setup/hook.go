@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
@@ -50,20 +51,13 @@ func (f *FrontEnd) putHook(ctx context.Context, hooks []oned.Hook, pause *int) (
 		if err := f.API.UpdateHook(ctx, hook.ID, hookTemplate(minutes)); err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("Changed the hook %s (%d): it waits %s for a host to come back.", hook.Name, hook.ID, minutesText(minutes)), nil
+		return fmt.Sprintf("Changed the hook %s (%d): it waits %s for a host to come back.", hook.Name, hook.ID, phrase.Count(minutes, "minute")), nil
 	}
 	id, err := f.API.AddHook(ctx, fmt.Sprintf("NAME = \"%s\"\nTYPE = \"state\"\n", hookName)+hookTemplate(minutes))
 	if err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("Created the hook %s (%d). It runs %s when OpenNebula has lost a host.", hookName, id, path.Base(hookScript)), nil
-}
-
-func minutesText(n int) string {
-	if n == 1 {
-		return "1 minute"
-	}
-	return fmt.Sprintf("%d minutes", n)
 }
 
 // runsHostError reports whether a hook runs host_error.rb for a host in error.

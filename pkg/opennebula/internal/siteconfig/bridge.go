@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // This file checks that OpenNebula does not delete the service's bridge. When a VM leaves a host, each network driver but

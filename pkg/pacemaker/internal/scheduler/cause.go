@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/crm"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
 )

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"os/exec"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
@@ -57,7 +57,7 @@ func (updater) run(ctx context.Context, args ...string) error {
 
 func firstLine(text string) string {
 	const most = 200
-	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	line := phrase.FirstLine(text)
 	return line[:min(len(line), most)]
 }
 

@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -21,7 +22,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"

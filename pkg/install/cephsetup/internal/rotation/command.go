@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 

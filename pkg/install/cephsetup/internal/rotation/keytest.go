@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 

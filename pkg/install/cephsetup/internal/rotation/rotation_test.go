@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"

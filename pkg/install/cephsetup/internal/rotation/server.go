@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"

@@ -3,7 +3,7 @@ package takeover
 import (
 	"context"
 
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 )
 
 // Storage is a volume as one node sees it. takeovertest.RunStorage tests the contract for each kind of storage.

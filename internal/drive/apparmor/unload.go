@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
 )
 
 // LoadedBelow returns the directories below root whose containers have a generated profile in the kernel.

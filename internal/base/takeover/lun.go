@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Under a reservation of the type "write exclusive, registrants only" every node with a key can write. So:

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
-	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // machine is a Node with the real parser, for a kernel whose features are in a file.

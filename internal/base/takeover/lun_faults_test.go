@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )

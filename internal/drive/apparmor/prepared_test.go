@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
 )
 
 const volume = "/var/lib/keepone/volumes/one"

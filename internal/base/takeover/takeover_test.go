@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/takeovertest"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
