@@ -25,7 +25,9 @@ func Cases() []lab.Case {
 			},
 		},
 	}
-	for _, r := range released.Distinct(released.All()) {
+	all := released.All()
+	cases = append(cases, release(all[len(all)-1]).cloudCase())
+	for _, r := range released.Distinct(all) {
 		from := release(r)
 		cases = append(cases, lab.Case{
 			Name: "upgrade/from-" + from.Name, LogWriters: true, Limit: 8 * time.Minute, Takes: 2 * time.Minute, Needs: harness.Needs, Programs: oldDir, Alone: true,

@@ -67,7 +67,7 @@ func isTemporaryMemberList(path string) bool {
 }
 
 // kept returns an error unless everything stored earlier is there: files unchanged, the document
-// with the one change, the history with every event, and an epoch that is not lower.
+// as expected, the history with every event, and an epoch that is not lower.
 func (u *upgrade) kept(ctx context.Context, before stored) error {
 	now, err := u.stored(ctx)
 	if err != nil {
@@ -79,8 +79,8 @@ func (u *upgrade) kept(ctx context.Context, before stored) error {
 			errs = append(errs, fmt.Errorf("%s is another one", path))
 		}
 	}
-	if want := strings.Replace(before.document, `"30s"`, `"31s"`, 1); now.document != want {
-		errs = append(errs, fmt.Errorf("the cluster document was\n%s\nand is\n%s", want, now.document))
+	if now.document != before.document {
+		errs = append(errs, fmt.Errorf("the cluster document was\n%s\nand is\n%s", before.document, now.document))
 	}
 	if len(now.history) < len(before.history) || !reflect.DeepEqual(now.history[:len(before.history)], before.history) {
 		errs = append(errs, fmt.Errorf("the history was %+v, and is %+v", before.history, now.history))

@@ -63,6 +63,10 @@ func withWakeOnLAN(document string) string {
 	return strings.Replace(document, "[[node]]\n", "[[node]]\nwake_on_lan = \"02:00:00:00:00:01\"\n", 1)
 }
 
+func withLongerStart(document string) string {
+	return strings.Replace(document, `start_limit = "30s"`, `start_limit = "31s"`, 1)
+}
+
 func withAutoMapper(document string) string {
 	return strings.Replace(document, `mapper = "librbd"`, `mapper = "auto"`, 1)
 }
@@ -128,7 +132,10 @@ func (u *upgrade) run(ctx context.Context, l *lab.Lab) error {
 		{"the release works with the volume of a newer holder", hasFeatures, u.askOtherVersion},
 		{"failover from this version to the release", true, func(ctx context.Context) error { return u.failOverTo(ctx, false) }},
 		{"upgrade the node that waits", true, u.upgradeIdle},
-		{"this version leads the release", true, u.leadOlder},
+		{"this version leads the release", true, func(ctx context.Context) error {
+			before.document = withLongerStart(before.document)
+			return u.leadOlder(ctx)
+		}},
 		{"upgrade the holder under its running container", true, u.upgradeHolder},
 		{"a new setting is refused", lacksSetting, u.refuseNewSetting},
 		{"finalize", true, u.finalize},
@@ -330,10 +337,7 @@ func (u *upgrade) leadOlder(ctx context.Context) error {
 		return fmt.Errorf("%q leads", s.Leader)
 	}
 	const file = "/tmp/cluster.toml"
-	longer := func(text string) string {
-		return strings.Replace(text, `start_limit = "30s"`, `start_limit = "31s"`, 1)
-	}
-	if err := u.Edit(ctx, holder, file, longer); err != nil {
+	if err := u.Edit(ctx, holder, file, withLongerStart); err != nil {
 		return err
 	}
 	_, err = u.Keepone(ctx, holder, "config", "apply", file)
