@@ -13,6 +13,9 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
+// runsWithWait is the number of runs of a case that waits for guests_after. That constant is most of its figure.
+const runsWithWait = 3
+
 // These measure how long a real virtual machine is down. Ceph has its default timing.
 func init() {
 	wait := cloud.DefaultGuestsAfter.Seconds()
@@ -21,10 +24,10 @@ func init() {
 		{name: "guests-leader", mark: mark{Median: 3.5, Max: 7}, run: guestLoss{bad: harness.PowerCut, ofLeader: true}.measure, note: "the lost host is also keepone's leader"},
 		{name: "guests-holder", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: harness.PowerCut, ofHolder: true}.measure, note: "from the first answer of the next front-end"},
 		{name: "guests-crash", mark: mark{Median: 10, Max: 10}, run: measureCrash, note: "its qemu is killed on a healthy host"},
-		{name: "guests-hang", mark: mark{Median: wait + 15, Max: wait + 25}, run: guestLoss{bad: harness.Hang}.measure},
-		{name: "guests-unplugged", mark: mark{Median: wait + 4, Max: wait + 4}, run: guestLoss{bad: harness.CutWithBMC}.measure, note: "host and BMC die together"},
+		{name: "guests-hang", runs: runsWithWait, mark: mark{Median: wait + 15, Max: wait + 25}, run: guestLoss{bad: harness.Hang}.measure},
+		{name: "guests-unplugged", runs: runsWithWait, mark: mark{Median: wait + 4, Max: wait + 4}, run: guestLoss{bad: harness.CutWithBMC}.measure, note: "host and BMC die together"},
 		{
-			name: "guests-unplugged-converged", mark: mark{Median: wait + 10, Max: wait + 10}, run: guestLoss{bad: harness.CutWithBMC}.measure,
+			name: "guests-unplugged-converged", runs: runsWithWait, mark: mark{Median: wait + 10, Max: wait + 10}, run: guestLoss{bad: harness.CutWithBMC}.measure,
 			opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults}, note: "the host also runs a monitor and an OSD",
 		},
 	} {

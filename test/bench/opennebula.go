@@ -13,10 +13,16 @@ import (
 func init() {
 	apart := lab.Options{DefaultPaxos: true}
 	converged := lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}
+	onDisk := converged
+	onDisk.CephOnDisk = true
 	fast := &harness.System{MariaDB: true, Fast: true}
 	for _, b := range []benchCase{
 		{name: "opennebula-apart", opts: apart, system: fast, mark: mark{Median: 8, Max: 16}, stock: stockLose(harness.PowerCut)},
 		{name: "opennebula-converged", opts: converged, system: fast, mark: mark{Median: 6.5, Max: 13}, stock: stockLose(harness.PowerCut)},
+		{
+			name: "opennebula-bluestore", opts: onDisk, system: fast, mark: mark{Median: 10, Max: 20}, stock: stockLose(harness.PowerCut),
+			note: "as opennebula-converged, with BlueStore on the machine's disk",
+		},
 		{name: "opennebula-no-setup", opts: apart, system: &harness.System{MariaDB: true}, note: "as opennebula-apart, without keepone opennebula setup"},
 	} {
 		b.unit, b.nodes, b.edit, b.run = "s", 3, harness.ProbesByDefault, withOwnPart(lose(harness.PowerCut))

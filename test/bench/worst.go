@@ -13,24 +13,28 @@ import (
 // processes, because two cores can't emulate twenty machines.
 func init() {
 	converged := lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}
+	onDisk := converged
+	onDisk.CephOnDisk = true
 	for _, b := range []benchCase{
 		{
-			name: "guests-worst", mark: mark{Median: 15, Max: 30}, system: &harness.System{MariaDB: true, Fast: true}, edit: harness.ProbesByDefault,
-			run: worstLoss, views: []view{{name: "guests-worst-front-end", phase: "front-end"}, {name: "guests-worst-first", phase: "first"}},
-			note: "until the last of 20 VMs runs",
+			name: "guests-worst", opts: onDisk, mark: mark{Median: 15, Max: 30}, system: &harness.System{MariaDB: true, Fast: true}, edit: harness.ProbesByDefault,
+			run: worstLoss, note: "until the last of 20 VMs runs, with BlueStore on the machine's disk",
+			views: []view{
+				{name: "guests-worst-front-end", phase: "front-end", stockOf: "opennebula-bluestore"},
+				{name: "guests-worst-first", phase: "first"},
+			},
 		},
 		{
-			name: "converged-hang", mark: mark{Median: 20, Max: 20}, run: lose(harness.Hang), stock: stockLose(harness.Hang),
+			name: "converged-hang", opts: converged, mark: mark{Median: 20, Max: 20}, run: lose(harness.Hang), stock: stockLose(harness.Hang),
 			note: "the holder hangs with its monitor and OSD, and has no VMs",
 		},
 		{
-			name: "converged-hang-guests", mark: mark{Median: 20, Max: 20}, edit: harness.LimitsByDefault, run: cloud.HangWithGuests,
+			name: "converged-hang-guests", opts: converged, runs: runsWithWait, mark: mark{Median: 20, Max: 20}, edit: harness.LimitsByDefault, run: cloud.HangWithGuests,
 			note: "as converged-hang, but the holder has a VM, which starts elsewhere after guests_after",
 		},
 	} {
 		b.unit = "s"
 		b.nodes = 3
-		b.opts = converged
 		benches = append(benches, b)
 	}
 }
