@@ -2,7 +2,7 @@
 # An example. It can be part of the inventory of one-deploy, whose KVM hosts are in the group "node".
 keepone:
   vars:
-    keepone_package: keepone_0.4.4_amd64.deb
+    keepone_package: keepone_0.5.0_amd64.deb
     keepone_cluster:
       cluster: garage
       ceph-pool: rbd

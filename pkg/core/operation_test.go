@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestExclusionTable: docs/volumes.md has the table by which operations exclude each other.
+// TestExclusionTable: docs/commands.md has the table by which operations exclude each other.
 func TestExclusionTable(t *testing.T) {
-	page, err := os.ReadFile("../../docs/volumes.md")
+	page, err := os.ReadFile("../../docs/commands.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func TestExclusionTable(t *testing.T) {
 			}
 		}
 		if row := "\n| `" + string(running) + "` | " + strings.Join(refused, ", ") + " | "; !strings.Contains(string(page), row) {
-			t.Errorf("docs/volumes.md has no row that begins with %q", row)
+			t.Errorf("docs/commands.md has no row that begins with %q", row)
 		}
 		if running.progress() == "" {
 			t.Errorf("%s has no text for messages", running)

@@ -7,7 +7,7 @@ import (
 )
 
 // This file contains the types that say whether each VM would restart after the loss of its host. Package
-// internal/protection computes them, and docs/opennebula.md explains them.
+// internal/protection computes them, and docs/vm-rules.md explains them.
 
 // MethodProtection returns the protection of all VMs and hosts: ProtectionRequest → []ProtectionReport.
 const MethodProtection = "opennebula-protection"
@@ -127,7 +127,7 @@ const (
 
 // Reason is one cause of missing protection.
 type Reason struct {
-	Kind   ReasonKind `json:"kind"`   // see [the list](opennebula.md#why-a-vm-is-not-protected)
+	Kind   ReasonKind `json:"kind"`   // see [the list](vm-rules.md#why-a-vm-is-not-protected)
 	Text   string     `json:"text"`   // for people
 	Advice string     `json:"advice"` // what to do, or empty
 }

@@ -180,7 +180,7 @@ func TestFeaturesRegister(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, i := range file.Imports {
-			name := strings.TrimPrefix(strings.Trim(i.Path.Value, `"`), module+"pkg/")
+			name, _ := layerPath(strings.Trim(i.Path.Value, `"`))
 			if below(name, slices.Collect(maps.Keys(features))...) {
 				t.Errorf("%s imports the feature %s: let it register what it needs, see pkg/operate/feature", path, name)
 			}
@@ -191,10 +191,10 @@ func TestFeaturesRegister(t *testing.T) {
 // TestFoldersAreDescribed: each folder of pkg says what is decided there.
 func TestFoldersAreDescribed(t *testing.T) {
 	for _, folder := range slices.AppendSeq(slices.Clone(layers), maps.Keys(features)) {
-		_, noDoc := os.Stat(filepath.Join("../../pkg", folder, "doc.go"))
+		docs, _ := filepath.Glob(filepath.Join("../../*", folder, "doc.go")) // the pattern is valid
 		_, noReadme := os.Stat(filepath.Join("../../pkg", folder, "README.md"))
-		if noDoc != nil && noReadme != nil {
-			t.Errorf("pkg/%s has neither doc.go nor README.md", folder)
+		if len(docs) == 0 && noReadme != nil {
+			t.Errorf("%s has neither doc.go nor README.md", folder)
 		}
 	}
 }

@@ -24,7 +24,7 @@ const (
 	limitFault       = "Another part is faulty too, such as a link, a daemon or libvirt"
 	limitLock        = "A foreign client has the volume's lock"
 	limitDamaged     = "The service or the VM fails wherever it starts"
-	limitRestarts    = "A VM was [restarted five times](opennebula.md#limit-of-restarts) within an hour"
+	limitRestarts    = "A VM was [restarted five times](vm-rules.md#limit-of-restarts) within an hour"
 	limitFrontEnd    = "VMs wait for the front-end"
 	limitRollback    = "The volume is rolled back, or a VM is unconfirmed since"
 	limitInterrupted = "A failover has interrupted an operation of OpenNebula"

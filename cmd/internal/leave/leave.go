@@ -82,7 +82,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 		return fmt.Errorf("%w: the container is in %s, but does not start: %w. `%s` shows why", console.ErrFailed, d.dir, err, d.lxcLine("lxc-start --foreground"))
 	}
 	c.Printf("Done: %s is a plain LXC container on %s, and keepone can't start its volume again. Nothing restarts it or the VMs if a machine fails.\n\n"+
-		"`%s` opens a shell in it. To remove the rest of keepone, see \"Uninstall\" in /usr/share/doc/keepone/installation.md.\n",
+		"`%s` opens a shell in it. To remove the rest of keepone, see /usr/share/doc/keepone/uninstall.md.\n",
 		o.Service, snapshot.Facts.Self, d.lxcLine("lxc-attach"))
 	if o.Path != DefaultPath {
 		c.Notice("At boot, LXC starts only the containers in its lxc.lxcpath. Set that to %s in /etc/lxc/lxc.conf.", o.Path)

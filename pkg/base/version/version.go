@@ -7,7 +7,7 @@ import (
 )
 
 // Version is the number of this release, or of the next one. `make deb VERSION=…` overrides it at link time.
-var Version = "0.4.4"
+var Version = "0.5.0"
 
 const unknown = "unknown"
 

@@ -61,7 +61,7 @@ func readNotify(s section) notifyPart {
 	}
 	if !strings.HasPrefix(part.URL, SealedPrefix) && part.URL != "" {
 		if scheme, _, ok := strings.Cut(part.URL, "://"); !ok || scheme == "" { // keepone-notify checks the rest
-			s.problem("url", fmt.Sprintf("%s must begin with the scheme of a messaging service, such as \"ntfy://\" or \"smtp://\": docs/monitoring.md has examples", s.fullKey("url")))
+			s.problem("url", fmt.Sprintf("%s must begin with the scheme of a messaging service, such as \"ntfy://\" or \"smtp://\": /usr/share/doc/keepone/notifications.md has examples", s.fullKey("url")))
 		}
 	}
 	return part

@@ -139,7 +139,7 @@ func (id *Identity) Warning(now time.Time) string {
 			"and only a new cluster has a new one", id.ca.NotAfter.Format(time.DateOnly))
 	case ends(node):
 		return fmt.Sprintf("this node's certificate expires on %s: it continues to work; a node gets a new one when it joins again: "+
-			"/usr/share/doc/keepone/administration.md, Certificates", node.NotAfter.Format(time.DateOnly))
+			"/usr/share/doc/keepone/nodes.md, Certificates", node.NotAfter.Format(time.DateOnly))
 	}
 	return ""
 }

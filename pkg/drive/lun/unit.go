@@ -199,7 +199,7 @@ func (u *Unit) Register(_ context.Context, key takeover.Key) error {
 		}
 	}
 	if err != nil && can {
-		return fmt.Errorf("%w. Check that the target can store reservations: see /usr/share/doc/keepone/volumes.md, Volumes on a LUN", err)
+		return fmt.Errorf("%w. Check that the target can store reservations: see /usr/share/doc/keepone/luns.md, Target requirements", err)
 	}
 	return err
 }

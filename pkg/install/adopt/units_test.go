@@ -66,7 +66,7 @@ func TestLocalPostgreSQLMoves(t *testing.T) {
 	const unit = "postgresql@15-main.service"
 	f := readFront(t, `BACKEND = "mysql"`, `BACKEND = "postgresql"`, "mariadb.service", unit, "/var/lib/mysql", "/var/lib/postgresql")
 	p := MakePlan(f, serviceAt("10.77.0.51/24"), false)
-	if len(p.Refusals) > 0 || !slices.Contains(p.Stop, unit) || slices.Contains(p.Mask, unit) || !strings.Contains(Describe(f, p), "PostgreSQL, 0 MB in") {
+	if len(p.Refusals) > 0 || !slices.Contains(p.Stop, unit) || slices.Contains(p.Mask, unit) || !strings.Contains(Describe(f, p), "PostgreSQL, 16 KiB in") {
 		t.Errorf("the plan is:\n%s", Describe(f, p))
 	}
 }

@@ -1,6 +1,6 @@
 <?xml version="1.0"?>
 <!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
-<resource-agent name="container" version="0.4.4">
+<resource-agent name="container" version="0.5.0">
   <version>1.1</version>
   <longdesc lang="en">Runs the container of a keepone service.
 

@@ -1,6 +1,6 @@
 <?xml version="1.0"?>
 <!DOCTYPE resource-agent SYSTEM "ra-api-1.dtd">
-<resource-agent name="rbd" version="0.4.4">
+<resource-agent name="rbd" version="0.5.0">
   <version>1.1</version>
   <longdesc lang="en">Holds the RBD volume of a keepone service, as a promotable clone.
 
