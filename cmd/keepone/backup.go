@@ -33,7 +33,7 @@ func volumeBackupCommand(c *console.Console) *cobra.Command {
 			"this node, such as a mounted share, an image in another Ceph cluster, or a restic repository.\n\n" +
 			"Prepare a new destination once with --init. This ensures that backups never fill the node's own disk because a share " +
 			"is not mounted.\n\n" +
-			"Without --to, the destination and the number of backups to keep come from [service.backup] in the cluster document.\n\n" +
+			"Without --to, the destination and the defaults of --keep and --full-after come from [service.backup] in the cluster document.\n\n" +
 			"Ctrl-C only stops the output. The backup continues, even if keeponed stops.",
 		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "to"},
@@ -49,6 +49,8 @@ func volumeBackupCommand(c *console.Console) *cobra.Command {
 			return console.WrongUsage(errors.New("--full-after can't be negative, and --keep must be at least 1"))
 		}
 		request.Service = core.ServiceName(args[0])
+		request.HasFullAfter = cmd.Flags().Changed("full-after")
+		request.HasKeep = cmd.Flags().Changed("keep")
 		var done volume.BackupDone
 		if err := c.CallAndFollow(cmd.Context(), volume.MethodBackup, request, &done); err != nil {
 			return err

@@ -26,6 +26,10 @@ type BackupRequest struct {
 	Full      bool // make a full backup in any case
 	FullAfter int  // number of incremental backups after which the next one is full
 	Keep      int  // number of full backups that are kept, with the incremental ones after each
+
+	// HasFullAfter and HasKeep mean that the operator has chosen the number. Without a Place, it overrides the schedule's.
+	HasFullAfter bool `json:",omitempty"`
+	HasKeep      bool `json:",omitempty"`
 }
 
 // BackupDone is a backup that is complete and was read back.
@@ -96,9 +100,14 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 		return nil, api.Refuse("the cluster document has no [service.backup] for %s: specify a destination with --to", request.Service)
 	case request.Place == (core.BackupPlace{}):
 		request.Place = spec.Backup.Place
-		request.FullAfter = spec.Backup.FullAfter
-		request.Keep = spec.Backup.Keep
-	case request.FullAfter < 0 || request.Keep < 1:
+		if !request.HasFullAfter {
+			request.FullAfter = spec.Backup.FullAfter
+		}
+		if !request.HasKeep {
+			request.Keep = spec.Backup.Keep
+		}
+	}
+	if request.FullAfter < 0 || request.Keep < 1 {
 		return nil, api.Refuse("at least one full backup has to be kept")
 	}
 	if err := s.mayBackUpLUN(spec.Volume, state.Services[request.Service]); err != nil {

@@ -125,3 +125,31 @@ func TestBackupRequest(t *testing.T) {
 		}
 	}
 }
+
+// scheduledBackups is a cluster whose service has a schedule of backups.
+type scheduledBackups struct{ backedUp }
+
+func (scheduledBackups) State() core.State {
+	schedule := core.BackupSpec{Place: core.BackupPlace{To: "/mnt"}, FullAfter: 6, Keep: 3}
+	return core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Backup: schedule}}}}
+}
+
+func TestOptionsOverrideTheSchedule(t *testing.T) {
+	for _, c := range []struct {
+		request         BackupRequest
+		fullAfter, keep int
+	}{
+		{BackupRequest{FullAfter: 30, Keep: 2}, 6, 3},
+		{BackupRequest{FullAfter: 30, Keep: 10, HasKeep: true}, 6, 10},
+		{BackupRequest{Keep: 2, HasFullAfter: true}, 0, 3},
+	} {
+		c.request.Service = "one"
+		b, err := handled(&Server{Server: &requests.Server{Cluster: scheduledBackups{}}}).newBackup(requests.Caller{}, c.request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if b.job.FullAfter != c.fullAfter || b.job.Keep != c.keep {
+			t.Errorf("%+v: got FullAfter %d and Keep %d, want %d and %d", c.request, b.job.FullAfter, b.job.Keep, c.fullAfter, c.keep)
+		}
+	}
+}
