@@ -97,7 +97,7 @@ func moveGuests(ctx context.Context, c *console.Console, request opennebula.Gues
 		return err
 	}
 	return fmt.Errorf("%w: %s is not drained, because VMs stay there. Shut them down or make them movable, then repeat the command. "+
-		"OpenNebula places no VM on %[2]s until `keepone undrain %[2]s`", console.ErrFailed, request.Node)
+		"Otherwise keepone soon enables the host in OpenNebula again, and `keepone undrain %[2]s` does so at once", console.ErrFailed, request.Node)
 }
 
 func undrainCommand(c *console.Console) *cobra.Command {

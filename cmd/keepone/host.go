@@ -16,7 +16,7 @@ func hostCommand(c *console.Console) *cobra.Command {
 		Short: "Install keepone-guard on a standalone KVM host",
 		Long: "The guard sends heartbeats to the nodes. If the host fails, its VMs then restart elsewhere as quickly as those of a " +
 			"node, and the host is never fenced because of OpenNebula's monitoring.\n\n" +
-			"The command copies one program, its configuration and a systemd unit over ssh. The host needs systemd, and a [[host]] " +
+			"The command copies two programs, their configuration and their systemd units over ssh. The host needs systemd, and a [[host]] " +
 			"with its BMC in the cluster document.\n\n" +
 			"Run the command again to update the guard, and after you have added a node or changed a node's links.",
 		Args:    cobra.MinimumNArgs(1),

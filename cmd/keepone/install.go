@@ -112,7 +112,7 @@ func adoptCommand(c *console.Console) *cobra.Command {
 	f.StringVar(&o.Size, "size", "", "`size` of the service's image, such as 40G")
 	f.StringVar(&o.Bandwidth, "bandwidth", "", "maximum `size` to copy per second, such as 50M")
 	f.StringVar(&o.Answers, "answers", "", "TOML `file` with the answers to all questions: old, size, switch")
-	f.StringArrayVar(&servers, "server", nil, "SSH destination of another `host` of an HA zone, as NAME=USER@HOST (default: root at the host of its endpoint)")
+	f.StringArrayVar(&servers, "server", nil, "SSH destination of another `host` of an HA zone, as NAME=USER@HOST (default: the same user at the host of its endpoint)")
 	f.BoolVar(&o.SkipStores, "skip-datastores", false, "do not copy the images in /var/lib/one/datastores")
 	f.BoolVar(&o.Check, "check", false, "only report what would be done")
 	f.BoolVar(&o.Undo, "undo", false, "stop the service and start the old front-end again")

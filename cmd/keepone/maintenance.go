@@ -46,7 +46,7 @@ func upgradeCommand(c *console.Console) *cobra.Command {
 	finalize := &cobra.Command{
 		Use:   "finalize",
 		Short: "Enable the new version's features on the whole cluster",
-		Long: "Run it once every node runs the new version of keepone. Until then the cluster behaves like the old version, and each " +
+		Long: "Run it once every node runs the new version of keepone. Until then the features that need it stay disabled, and each " +
 			"node can be downgraded. Afterwards, nodes with an older version are rejected.\n\n" +
 			"The command is refused while a node runs an older version or does not respond.",
 		Example: "keepone upgrade finalize",

@@ -33,7 +33,7 @@ groups:
           severity: critical
         annotations:
           summary: "keepone has no quorum{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
-          description: "No leader reaches a majority of the nodes. All services are down or stop within seconds, and none can be started. Power on the missing nodes, or repair the network between the nodes."
+          description: "No leader reaches a majority of the nodes. Running services may be paused or stopped, and none can be started. Power on the missing nodes, or repair the network between the nodes."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponenoquorum
 
       - alert: KeeponeUnreachable

@@ -250,7 +250,7 @@ func (b builder) wordQuorum(c *Card, s Status) {
 			down = append(down, svc)
 		}
 	}
-	c.Text = "Nothing can be started or moved, and services stop within seconds."
+	c.Text = "Nothing can be started or moved, and running services may be paused."
 	if len(down) > 0 {
 		c.Text = downText(down) + " here, and nothing can be started."
 	}

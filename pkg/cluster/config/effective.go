@@ -23,7 +23,7 @@ func EffectiveDocument(spec core.Spec) string {
 	w.line("# Every setting, defaults included. Passwords are hidden.\n# To change the document, edit the output of: keepone config show --document")
 	w.line("#\n# What happens if a node is silent for:")
 	w.line("#   %-6s suspect: its BMC and its storage clients are read", FormatDuration(t.Suspect))
-	w.line("#   %-6s lease: the node stops its services. %s later the leader relies on that", FormatDuration(t.Lease), FormatDuration(t.LeaseMargin))
+	w.line("#   %-6s lease: the node pauses its services. %s later the leader relies on that", FormatDuration(t.Lease), FormatDuration(t.LeaseMargin))
 	w.line("#   %-6s down: the node may be fenced", FormatDuration(t.Down))
 	w.line("")
 	topSettings.show(w, spec)

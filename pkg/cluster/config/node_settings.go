@@ -91,7 +91,7 @@ var nodeFileSettings = []settingTable[NodeFile]{
 		},
 		{
 			key: "timeout", kind: kindDuration, example: `"1m"`,
-			about: "The machine resets if keepone-guard is silent for this long. 10 s to 1 minute",
+			about: "The machine resets if keepone-guard is silent for this long. 10 s to 1 minute. Some drivers [need twice as long](fencing.md#watchdog)",
 		},
 	}},
 	{name: "log", settings: []setting[NodeFile]{

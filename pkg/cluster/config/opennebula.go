@@ -32,7 +32,7 @@ var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebul
 	{
 		key: "starts_per_host", kind: kindNumber, byDefault: "by the host's size", example: "8",
 		about: "VMs that start on one host at the same time. The default is half of the host's cores, but from 4 to 15. " +
-			"After a power outage it is 4",
+			"In a roll it is 4",
 		value:    func(s core.ServiceSpec) any { return s.Guests.StartsPerHost },
 		omitZero: true,
 		effect:   EffectAtOnce,

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// I10: Pacemaker wants a node fenced two seconds after its last packet. This file holds that request back for as long as
+// I10: Pacemaker wants a node fenced within three seconds of its last packet. This file holds that request back for as long as
 // core.Gate would spare the node. docs/dev/decisions/0048-pacemaker-patience.md explains why.
 
 const (

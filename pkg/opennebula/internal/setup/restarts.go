@@ -153,7 +153,7 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	case !on:
 		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after " + f.again()
 	default:
-		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", config.FormatDuration(guests.After))
+		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", config.FormatDuration(state.GuestsAfter(f.Service)))
 		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience && !guests.NoCrashRestart {
 			check.Text += ". It restarts VMs that crash after " + f.again()
 		}
