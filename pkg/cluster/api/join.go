@@ -119,6 +119,7 @@ func receiveJoin(ctx context.Context, conn net.Conn, greet Greet, refused func(c
 		}
 	}
 	hash, links, err := greet(ctx, first.JoinRequest)
+	conn.SetDeadline(time.Now().Add(joinRequest)) // greet may have waited for the cluster
 	answer := greeted{Links: links}
 	if secure, ok := conn.(*tls.Conn); err == nil && ok {
 		answer.Proof, err = pki.ProveCluster(secure.ConnectionState(), hash)

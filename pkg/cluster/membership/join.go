@@ -62,8 +62,9 @@ func (m *Members) Greet(ctx context.Context, req pki.JoinRequest) (hash string, 
 	}
 }
 
-// offlineTimeout is longer than the cluster needs, by default, to notice that a node has stopped.
-const offlineTimeout = 10 * time.Second
+// offlineTimeout is longer than the cluster needs, by default, to notice that a node has stopped. It is short, because a
+// join with the name of a running member waits twice before it is refused.
+const offlineTimeout = 4 * time.Second
 
 // awaitOffline waits for a member that is reset and joins again at once.
 func awaitOffline(ctx context.Context, watch func() (core.State, <-chan struct{}), req pki.JoinRequest) {
