@@ -33,11 +33,22 @@ func (c vmCase) onLiveHost() []Finding {
 	takesTooLong := c.state.Phase == vmstate.Booting && f.Wall.Sub(began) >= vmstate.LongestBoot
 	switch {
 	case !hasLostDriver && !takesTooLong:
-		return nil
+		return c.mayBeInterrupted(began)
 	case !f.settled(f.Started):
 		return c.wait("it was interrupted by the restart of the front-end. OpenNebula may still correct its state")
 	}
 	return c.interrupted()
+}
+
+// mayBeInterrupted returns the findings for a lasting operation that either run of the front-end may have begun. Its driver may
+// still work, so keepone repeats nothing (I3).
+func (c vmCase) mayBeInterrupted(began time.Time) []Finding {
+	f := c.host.f
+	if !vmstate.MayBeBefore(began, f.Started) || !f.settled(f.Started) {
+		return nil
+	}
+	return c.operator("its operation began in the second in which the front-end restarted, so it may have been interrupted. "+
+		"If its log shows no progress, finish it with `onevm recover`", OrderShow)
 }
 
 // ranBeforeReboot reports whether the VM's host has booted since OpenNebula recorded the VM's start.

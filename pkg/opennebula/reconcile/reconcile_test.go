@@ -294,6 +294,10 @@ func TestInterrupted(t *testing.T) {
 		{"a deployment since the start", 2, func(_ *Facts, d *oned.Details) { d.Placements[0].Run = at(-4 * time.Minute) }, ""},
 		{"one that takes too long", 2, func(_ *Facts, d *oned.Details) { d.Placements[0].Run = at(-20 * time.Minute) }, retry},
 		{"disks that are copied since the start", 1, func(_ *Facts, d *oned.Details) { d.Placements[0].Prolog = at(-20 * time.Minute) }, ""},
+		{"disks that are copied since the second of the start", 1, func(f *Facts, d *oned.Details) {
+			d.Placements[0].Prolog = f.Started.Truncate(time.Second)
+			f.Started = d.Placements[0].Prolog.Add(600 * time.Millisecond)
+		}, "operator onevm show 12"},
 		{"disks that are copied again", 1, retried(-20 * time.Minute), ""},
 		{"copied again, and interrupted again", 1, retried(-40 * time.Minute), retry},
 		{"moved from a host that is off", 2, from(lostHost, oned.ActionMigrate), retry},

@@ -340,7 +340,7 @@ func (c vmCase) driverHasStopped() bool {
 		return false
 	}
 	began := vmstate.Began(c.details)
-	isInSecondOfStart := began.Before(c.started) && !vmstate.IsBefore(began, c.started)
+	isInSecondOfStart := vmstate.MayBeBefore(began, c.started)
 	if c.state.Name == "BOOT_UNKNOWN" || isInSecondOfStart { // either run of the front-end may have begun it
 		return inState > untimedBoot && !c.own.isOff()
 	}

@@ -246,6 +246,10 @@ func holderDies(ctx context.Context, o *cloud.Cloud) error {
 	if _, err := o.Deploy(ctx, strconv.Itoa(n.Index-1), "COPY = 5s"); err != nil {
 		return err
 	}
+	// OpenNebula records whole seconds, and keepone leaves an operation from the second of the failover to the operator.
+	if err := harness.Pass(ctx, time.Second); err != nil {
+		return err
+	}
 	return lose(ctx, o, holder)
 }
 

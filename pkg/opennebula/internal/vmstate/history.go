@@ -49,6 +49,9 @@ func Began(d oned.Details) time.Time {
 // so an operation that began just after the front-end's start would otherwise count as one without a driver (I3).
 func IsBefore(recorded, t time.Time) bool { return recorded.Before(t.Truncate(time.Second)) }
 
+// MayBeBefore reports whether a time that OpenNebula has recorded lies in the same second as t, so that their order is unknown.
+func MayBeBefore(recorded, t time.Time) bool { return recorded.Before(t) && !IsBefore(recorded, t) }
+
 // HasEverRun reports whether OpenNebula has ever begun to start the VM.
 func HasEverRun(d oned.Details) bool {
 	return slices.ContainsFunc(d.Placements, func(p oned.Placement) bool { return !p.Run.IsZero() })
