@@ -222,8 +222,13 @@ func (t *tutorial) awaitUsage(ctx context.Context) error {
 // awaitHealthy waits until the front-end responds, the leader is another node than its holder, and
 // the status lists no problem.
 func (t *tutorial) awaitHealthy(ctx context.Context) error {
-	const timeout = 2 * time.Minute
+	const (
+		timeout = 2 * time.Minute
+		// After the restart of a daemon, the leader shows its old report until the first new one arrives.
+		firstReport = 3 * time.Second
+	)
 	return harness.InTurn(
+		func() error { return harness.Pass(ctx, firstReport) },
 		func() error { return t.AwaitRunning(ctx, timeout) },
 		func() error { return t.AwaitCandidates(ctx, timeout) },
 		func() error { return t.AwaitSettled(ctx) },
