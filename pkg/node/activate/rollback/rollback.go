@@ -1,6 +1,5 @@
 // Package rollback exports the rules by which a volume is rolled back to a snapshot. The implementation
-// is in internal/base/rollback, below the drivers that use it. The simulator, which is outside of pkg,
-// imports this package.
+// is in internal/base/rollback, below the drivers that use it. This package keeps the released path.
 package rollback
 
 import (

@@ -1,6 +1,5 @@
 // Package takeover exports the protocol by which a volume changes holders. The implementation is in
-// internal/base/takeover, below the drivers that use it. Programs and the simulator, which are outside
-// of pkg, import this package.
+// internal/base/takeover, below the drivers that use it. This package keeps the released path.
 package takeover
 
 import (
