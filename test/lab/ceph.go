@@ -136,6 +136,7 @@ auth_allow_insecure_global_id_reclaim = false
 mon_data_avail_warn = 1
 mon_data_avail_crit = 1
 %[4]s[osd]
+admin_socket = %[5]s
 osd_data = %[1]s/osd-$id
 osd_objectstore = memstore
 # Without it an OSD that is ended does not write its memory to the disk.

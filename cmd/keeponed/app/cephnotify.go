@@ -42,6 +42,7 @@ func (a *App) newCephNotifier() cephnotify.Notifier {
 	return cephnotify.Notifier{
 		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{a.overrides}, Connect: a.checks.ceph.LostOSDs, Log: a.log,
 		MoreAddresses: a.offers.CephAddresses, Placement: &a.placement, Propose: a.replica.Propose,
+		Self: a.file.Name, IsStalled: func() bool { return a.checks.storage.CephIsStalled(a.replica.State()) },
 	}
 }
 
@@ -51,6 +52,7 @@ type cephMachine struct{ overrides *cephmon.Overrides }
 var (
 	_ cephnotify.SilentMachine   = cephMachine{}
 	_ cephnotify.CommitShortener = cephMachine{}
+	_ cephnotify.LocalOSDs       = cephMachine{}
 )
 
 func (c cephMachine) monitors() []cephmon.Monitor {
@@ -108,6 +110,16 @@ func (c cephMachine) CallElection(ctx context.Context, at []netip.Addr) error {
 	var errs []error
 	for _, monitor := range c.monitors() {
 		errs = append(errs, monitor.CallElection(ctx, at))
+	}
+	return errors.Join(errs...)
+}
+
+func (cephMachine) HasOSDs() bool { return len(cephmon.LocalOSDSockets()) > 0 }
+
+func (cephMachine) FetchMaps(ctx context.Context) error {
+	var errs []error
+	for _, socket := range cephmon.LocalOSDSockets() {
+		errs = append(errs, cephmon.OSD{Socket: socket}.FetchMap(ctx))
 	}
 	return errors.Join(errs...)
 }

@@ -8,7 +8,7 @@
 //
 // That needs a proof that the whole node is off, because Ceph then serves data without waiting for the lost
 // OSDs. If such an OSD still ran, its clients might read old data for some seconds. silent.go has the steps
-// that need no proof.
+// that need no proof. refresh.go brings back OSDs that run, but do not know that Ceph has marked them down.
 package cephnotify
 
 import (
@@ -87,6 +87,10 @@ type Notifier struct {
 	Placement *Placement
 	// Propose commits the record of a mark. If it is nil, OSDs are marked down only after a proof.
 	Propose func(context.Context, core.Command) (core.Outcome, error)
+	// IsStalled reports whether Ceph has left this node's last check of a volume without a response. If it is set, and Machine
+	// implements LocalOSDs, the OSDs on the node Self are told when Ceph has marked them down.
+	IsStalled func() bool
+	Self      core.NodeName
 }
 
 // Run notifies Ceph of lost nodes until ctx is done. State must be up to date when it starts. It ignores nodes that are
@@ -106,6 +110,9 @@ func (n Notifier) Run(ctx context.Context) {
 	defer group.Wait()
 	if n.Placement != nil {
 		group.Go(ctx, func(ctx context.Context) { n.Placement.survey(ctx, n) })
+	}
+	if local, ok := n.Machine.(LocalOSDs); ok && n.IsStalled != nil {
+		group.Go(ctx, func(ctx context.Context) { n.refreshOSDs(ctx, local) })
 	}
 	for ctx.Err() == nil {
 		state, changed := n.Watch()

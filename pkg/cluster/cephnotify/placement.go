@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // Ceph writes each command to its audit log, even a query. That is a commit of the monitors, and by default their next commit
@@ -51,12 +53,17 @@ func (n Notifier) osdsOnNodes(ctx context.Context) ([]string, error) {
 	}
 	var addresses []netip.Addr
 	for _, name := range state.NodeNames() {
-		addresses = append(addresses, state.AddressesOf(name)...)
-		if n.MoreAddresses != nil {
-			addresses = append(addresses, n.MoreAddresses(&state, name)...)
-		}
+		addresses = append(addresses, n.addressesOf(&state, name)...)
 	}
 	osds := n.Connect()
 	defer osds.Close()
 	return osds.Up(ctx, addresses, false)
+}
+
+// addressesOf returns all addresses at which a node's OSDs may listen.
+func (n Notifier) addressesOf(state *core.State, name core.NodeName) []netip.Addr {
+	if n.MoreAddresses == nil {
+		return state.AddressesOf(name)
+	}
+	return slices.Concat(state.AddressesOf(name), n.MoreAddresses(state, name))
 }

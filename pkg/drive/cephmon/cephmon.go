@@ -1,4 +1,4 @@
-// Package cephmon talks to the Ceph monitors on this machine through their admin sockets. That works
+// Package cephmon talks to the Ceph monitors and OSDs on this machine through their admin sockets. That works
 // while the monitors have no quorum, and needs no key.
 package cephmon
 
@@ -222,7 +222,7 @@ func (m Monitor) request(ctx context.Context, result any, command string, args .
 	for i := 0; i+1 < len(args); i += 2 {
 		order[fmt.Sprint(args[i])] = args[i+1]
 	}
-	answer, err := m.call(ctx, order)
+	answer, err := call(ctx, m.Socket, order)
 	if err == nil && result != nil {
 		err = ceph.Unmarshal(answer, result)
 	}
@@ -233,10 +233,10 @@ func (m Monitor) request(ctx context.Context, result any, command string, args .
 }
 
 // call sends one request: JSON and a zero byte. The response is its length in four bytes, followed by the payload.
-func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error) {
+func call(ctx context.Context, socket string, order map[string]any) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	conn, err := dial(ctx, m.Socket)
+	conn, err := dial(ctx, socket)
 	if err != nil {
 		return nil, err
 	}

@@ -15,22 +15,33 @@ var runDirs = []string{
 	"/var/snap/microceph/current/run", // MicroCeph
 }
 
-// LocalSockets returns the admin sockets of all monitors on this machine.
-func LocalSockets() []string { return socketsBelow("/") }
+// The patterns of the sockets' names, which Ceph forms as $cluster-$name.asok.
+const (
+	monitorSockets = "*-mon.*.asok"
+	osdSockets     = "*-osd.*.asok"
+)
 
-func socketsBelow(root string) []string {
+// LocalSockets returns the admin sockets of all monitors on this machine.
+func LocalSockets() []string { return socketsBelow("/", monitorSockets) }
+
+// LocalOSDSockets returns the admin sockets of all OSDs on this machine.
+func LocalOSDSockets() []string { return socketsBelow("/", osdSockets) }
+
+func socketsBelow(root, name string) []string {
 	var all []string
 	for _, run := range runDirs {
-		all = append(all, Sockets(filepath.Join(root, run))...)
+		all = append(all, socketsIn(filepath.Join(root, run), name)...)
 	}
 	return all
 }
 
-// Sockets returns the admin sockets of the monitors in one folder, such as /run/ceph. cephadm has a
-// folder for each cluster there.
-func Sockets(run string) []string {
+// Sockets returns the admin sockets of the monitors in one folder, such as /run/ceph.
+func Sockets(run string) []string { return socketsIn(run, monitorSockets) }
+
+// socketsIn also searches the subfolders, because cephadm has one for each cluster.
+func socketsIn(run, name string) []string {
 	var all []string
-	for _, pattern := range []string{"*-mon.*.asok", "*/*-mon.*.asok"} {
+	for _, pattern := range []string{name, "*/" + name} {
 		found, _ := filepath.Glob(filepath.Join(run, pattern)) // the patterns are valid
 		all = append(all, found...)
 	}

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -26,7 +27,7 @@ func TestMonitorOfEachDeployment(t *testing.T) {
 		if err := os.Rename(f.listen(t).Socket, path); err != nil { // as a mount shows it at another path
 			t.Fatal(err)
 		}
-		found := socketsBelow(root)
+		found := socketsBelow(root, monitorSockets)
 		if len(found) != 1 {
 			t.Errorf("%s: found %v", name, found)
 			continue
@@ -35,5 +36,18 @@ func TestMonitorOfEachDeployment(t *testing.T) {
 		if !elected || err != nil {
 			t.Errorf("%s: elected %v, error %v", name, elected, err)
 		}
+	}
+}
+
+func TestOSDSocketsAreThoseOfOSDsOnly(t *testing.T) {
+	run := t.TempDir()
+	for _, name := range []string{"ceph-mon.n1.asok", "ceph-osd.0.asok", "ceph-mgr.n1.asok", "ceph-client.admin.asok"} {
+		if err := os.WriteFile(filepath.Join(run, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := []string{filepath.Join(run, "ceph-osd.0.asok")}
+	if found := socketsIn(run, osdSockets); !slices.Equal(found, want) {
+		t.Errorf("found %v, want %v", found, want)
 	}
 }

@@ -52,3 +52,21 @@ func TestDoctorNamesPrerequisites(t *testing.T) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
+
+func TestCephIsStalledOnlyWhileAnImageGetsNoResponse(t *testing.T) {
+	storage := NewStorage(NewCeph(func() Connection { return failingConnection{} }), ourLinks, fakeHost{})
+	for _, step := range []struct {
+		volume core.VolumeSpec
+		want   bool
+	}{
+		{core.VolumeSpec{Image: string(worker.CodeCephAway)}, true},
+		{core.VolumeSpec{LUN: string(worker.CodeCephAway)}, false},
+		{core.VolumeSpec{Image: string(worker.CodeNoCap)}, false},
+	} {
+		state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: step.volume}}}}
+		storage.CheckNow(t.Context(), state)
+		if got := storage.CephIsStalled(state); got != step.want {
+			t.Errorf("%+v: stalled is %v, want %v", step.volume, got, step.want)
+		}
+	}
+}

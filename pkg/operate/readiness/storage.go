@@ -49,7 +49,7 @@ type Storage struct {
 	ready   map[core.ServiceName]core.Ready
 	ended   time.Time                            // when the newest check ended
 	checked map[core.ServiceName]successfulCheck // of what a start needs of Ceph
-	missing map[core.ServiceName]bool            // the last inspection found no RBD image
+	failed  map[core.ServiceName]worker.Code     // why the last inspection of an RBD image has failed
 }
 
 type successfulCheck struct {
@@ -63,7 +63,7 @@ func NewStorage(ceph *Ceph, links []netip.Addr, host Host) *Storage {
 	return &Storage{
 		ceph: ceph, links: links, host: host, kernel: &kernelClient{host: host, checkType: cephkey.CheckKernel},
 		ready: map[core.ServiceName]core.Ready{}, checked: map[core.ServiceName]successfulCheck{},
-		missing: map[core.ServiceName]bool{},
+		failed: map[core.ServiceName]worker.Code{},
 	}
 }
 
@@ -149,7 +149,7 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
 	image, err := s.ceph.inspect(ctx, svc.Volume)
-	s.recordMissing(svc, err)
+	s.recordInspection(svc, err)
 	if err != nil {
 		return core.Ready{Reason: withKeyProblem(err, kernelErr)}
 	}
@@ -182,22 +182,33 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	return ready
 }
 
-// recordMissing records whether an inspection failed because the service has no RBD image.
-func (s *Storage) recordMissing(svc core.ServiceSpec, err error) {
-	var failure *worker.Failure
-	isMissing := errors.As(err, &failure) && failure.Code == worker.CodeImageMissing
+// recordInspection records why the inspection of a service's RBD image has failed, if it has.
+func (s *Storage) recordInspection(svc core.ServiceSpec, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.missing[svc.Name] = isMissing && storageOf(svc.Volume).inCeph
+	delete(s.failed, svc.Name)
+	var failure *worker.Failure
+	if errors.As(err, &failure) && storageOf(svc.Volume).inCeph {
+		s.failed[svc.Name] = failure.Code
+	}
 }
 
 // MissingImages returns the services whose last inspection found no RBD image.
 func (s *Storage) MissingImages(state core.State) []core.ServiceName {
+	return s.failedWith(state, worker.CodeImageMissing)
+}
+
+// CephIsStalled reports whether Ceph did not respond to the last inspection of some service's image.
+func (s *Storage) CephIsStalled(state core.State) bool {
+	return len(s.failedWith(state, worker.CodeCephAway)) > 0
+}
+
+func (s *Storage) failedWith(state core.State, code worker.Code) []core.ServiceName {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var names []core.ServiceName
 	for _, svc := range state.Spec.Services {
-		if s.missing[svc.Name] {
+		if s.failed[svc.Name] == code {
 			names = append(names, svc.Name)
 		}
 	}
