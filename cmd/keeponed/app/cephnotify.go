@@ -42,7 +42,7 @@ func (a *App) newCephNotifier() cephnotify.Notifier {
 	return cephnotify.Notifier{
 		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{a.overrides}, Connect: a.checks.ceph.LostOSDs, Log: a.log,
 		MoreAddresses: a.offers.CephAddresses, Placement: &a.placement, Propose: a.replica.Propose,
-		Self: a.file.Name, IsStalled: func() bool { return a.checks.storage.CephIsStalled(a.replica.State()) },
+		Self: a.file.Name, LastStall: a.checks.storage.LastCephStall,
 	}
 }
 

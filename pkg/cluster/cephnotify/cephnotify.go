@@ -87,9 +87,9 @@ type Notifier struct {
 	Placement *Placement
 	// Propose commits the record of a mark. If it is nil, OSDs are marked down only after a proof.
 	Propose func(context.Context, core.Command) (core.Outcome, error)
-	// IsStalled reports whether Ceph has left this node's last check of a volume without a response. If it is set, and Machine
+	// LastStall returns when Ceph last left this node's check of a volume without a response. If it is set, and Machine
 	// implements LocalOSDs, the OSDs on the node Self are told when Ceph has marked them down.
-	IsStalled func() bool
+	LastStall func() time.Time
 	Self      core.NodeName
 }
 
@@ -111,7 +111,7 @@ func (n Notifier) Run(ctx context.Context) {
 	if n.Placement != nil {
 		group.Go(ctx, func(ctx context.Context) { n.Placement.survey(ctx, n) })
 	}
-	if local, ok := n.Machine.(LocalOSDs); ok && n.IsStalled != nil {
+	if local, ok := n.Machine.(LocalOSDs); ok && n.LastStall != nil {
 		group.Go(ctx, func(ctx context.Context) { n.refreshOSDs(ctx, local) })
 	}
 	for ctx.Err() == nil {

@@ -11,8 +11,13 @@ import (
 // all of them down at once, because mon_osd_min_up_ratio keeps the last one up only if there are at least four. Monitors send
 // a new map only to an OSD that is up. So no OSD learns that it has to rejoin, and Ceph serves nothing until one is restarted.
 
-// refreshEvery is the pause between two checks. It is well below the 45 s after which timeouts of a probe restart a service.
-const refreshEvery = 5 * time.Second
+const (
+	// refreshEvery is the pause between two checks. It is well below the 45 s after which timeouts of a probe restart a service.
+	refreshEvery = 5 * time.Second
+	// refreshFor is how long the checks continue after a stall. A stall can seem to be over, because a client with the old map
+	// still gets responses from the OSDs. The monitors need about 15 s after the network's return to mark them.
+	refreshFor = 2 * time.Minute
+)
 
 // LocalOSDs is an optional part of Machine.
 type LocalOSDs interface {
@@ -22,16 +27,14 @@ type LocalOSDs interface {
 	FetchMaps(ctx context.Context) error
 }
 
-// refreshOSDs makes this node's OSDs fetch the newest map whenever Ceph is stalled and has marked them all down. It runs until
-// ctx is done.
+// refreshOSDs makes this node's OSDs fetch the newest map if Ceph has marked them all down during a stall, or shortly after
+// one. It runs until ctx is done.
 func (n Notifier) refreshOSDs(ctx context.Context, local LocalOSDs) {
-	logged := false // in this stall
+	logged := false // since the OSDs were last up
 	for clock.Pause(ctx, refreshEvery) == nil {
-		if !n.IsStalled() {
+		isSuspect := clock.Since(ctx, n.LastStall()) < refreshFor && local.HasOSDs()
+		if !isSuspect || !n.ownOSDsAreDown(ctx) {
 			logged = false
-			continue
-		}
-		if !local.HasOSDs() || !n.ownOSDsAreDown(ctx) {
 			continue
 		}
 		err := local.FetchMaps(ctx)

@@ -13,7 +13,8 @@ import (
 // osdNode is node b, whose OSD Ceph has marked down. The OSD rejoins when it has fetched the map.
 type osdNode struct {
 	*cluster
-	hasOSDs, isStalled bool
+	hasOSDs   bool
+	lastStall time.Time
 }
 
 func (n *osdNode) HasOSDs() bool { return n.hasOSDs }
@@ -34,7 +35,9 @@ func TestOSDsThatCephHasMarkedDownFetchTheMap(t *testing.T) {
 		"in maintenance mode":              {func(n *osdNode, _ *Notifier) { n.state.Maintenance.On = true }, 1},
 		"the monitors get a quorum later":  {func(n *osdNode, _ *Notifier) { n.away = 5 }, 1},
 		"the monitors have no quorum":      {func(n *osdNode, _ *Notifier) { n.away = 1000 }, 0},
-		"Ceph responds without these OSDs": {func(n *osdNode, _ *Notifier) { n.isStalled = false }, 0},
+		"the stall seems to be over":       {func(n *osdNode, _ *Notifier) { n.lastStall = n.lastStall.Add(-time.Minute) }, 1},
+		"the stall was long ago":           {func(n *osdNode, _ *Notifier) { n.lastStall = n.lastStall.Add(-refreshFor) }, 0},
+		"Ceph responds without these OSDs": {func(n *osdNode, _ *Notifier) { n.lastStall = time.Time{} }, 0},
 		"the OSDs are up":                  {func(n *osdNode, _ *Notifier) { n.up = true }, 0},
 		"the node has no OSD":              {func(n *osdNode, _ *Notifier) { n.hasOSDs = false }, 0},
 		"the OSDs are up in a network of their own": {func(n *osdNode, notifier *Notifier) {
@@ -46,12 +49,12 @@ func TestOSDsThatCephHasMarkedDownFetchTheMap(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				node := &osdNode{cluster: newCluster(), hasOSDs: true, isStalled: true}
+				node := &osdNode{cluster: newCluster(), hasOSDs: true, lastStall: time.Now()}
 				node.up = false
 				n := node.notifier()
 				n.Self = "b"
 				n.Machine = node
-				n.IsStalled = func() bool { return node.isStalled }
+				n.LastStall = func() time.Time { return node.lastStall }
 				c.given(node, &n)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()

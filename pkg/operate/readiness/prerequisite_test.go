@@ -53,9 +53,8 @@ func TestDoctorNamesPrerequisites(t *testing.T) {
 	}
 }
 
-func TestCephIsStalledOnlyWhileAnImageGetsNoResponse(t *testing.T) {
-	storage := NewStorage(NewCeph(func() Connection { return failingConnection{} }), ourLinks, fakeHost{})
-	for _, step := range []struct {
+func TestOnlyAnImageWithoutAResponseIsAStallOfCeph(t *testing.T) {
+	for _, c := range []struct {
 		volume core.VolumeSpec
 		want   bool
 	}{
@@ -63,10 +62,10 @@ func TestCephIsStalledOnlyWhileAnImageGetsNoResponse(t *testing.T) {
 		{core.VolumeSpec{LUN: string(worker.CodeCephAway)}, false},
 		{core.VolumeSpec{Image: string(worker.CodeNoCap)}, false},
 	} {
-		state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: step.volume}}}}
-		storage.CheckNow(t.Context(), state)
-		if got := storage.CephIsStalled(state); got != step.want {
-			t.Errorf("%+v: stalled is %v, want %v", step.volume, got, step.want)
+		storage := NewStorage(NewCeph(func() Connection { return failingConnection{} }), ourLinks, fakeHost{})
+		storage.CheckNow(t.Context(), core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: c.volume}}}})
+		if got := !storage.LastCephStall().IsZero(); got != c.want {
+			t.Errorf("%+v: stalled is %v, want %v", c.volume, got, c.want)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package readiness
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -49,7 +48,8 @@ type Storage struct {
 	ready   map[core.ServiceName]core.Ready
 	ended   time.Time                            // when the newest check ended
 	checked map[core.ServiceName]successfulCheck // of what a start needs of Ceph
-	failed  map[core.ServiceName]worker.Code     // why the last inspection of an RBD image has failed
+	missing map[core.ServiceName]bool            // the last inspection found no RBD image
+	stalled time.Time                            // when Ceph last left an inspection without a response
 }
 
 type successfulCheck struct {
@@ -63,7 +63,7 @@ func NewStorage(ceph *Ceph, links []netip.Addr, host Host) *Storage {
 	return &Storage{
 		ceph: ceph, links: links, host: host, kernel: &kernelClient{host: host, checkType: cephkey.CheckKernel},
 		ready: map[core.ServiceName]core.Ready{}, checked: map[core.ServiceName]successfulCheck{},
-		failed: map[core.ServiceName]worker.Code{},
+		missing: map[core.ServiceName]bool{},
 	}
 }
 
@@ -149,7 +149,7 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
 	image, err := s.ceph.inspect(ctx, svc.Volume)
-	s.recordInspection(svc, err)
+	s.recordInspection(svc, err, clock.Now(ctx))
 	if err != nil {
 		return core.Ready{Reason: withKeyProblem(err, kernelErr)}
 	}
@@ -182,33 +182,31 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	return ready
 }
 
-// recordInspection records why the inspection of a service's RBD image has failed, if it has.
-func (s *Storage) recordInspection(svc core.ServiceSpec, err error) {
+// recordInspection records whether an inspection failed because the service has no RBD image, or because Ceph did not respond.
+func (s *Storage) recordInspection(svc core.ServiceSpec, err error, now time.Time) {
+	inCeph := storageOf(svc.Volume).inCeph
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.failed, svc.Name)
-	var failure *worker.Failure
-	if errors.As(err, &failure) && storageOf(svc.Volume).inCeph {
-		s.failed[svc.Name] = failure.Code
+	s.missing[svc.Name] = inCeph && worker.HasCode(err, worker.CodeImageMissing)
+	if inCeph && worker.HasCode(err, worker.CodeCephAway) {
+		s.stalled = now
 	}
+}
+
+// LastCephStall returns when Ceph last did not respond to the inspection of an image, or the zero time.
+func (s *Storage) LastCephStall() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stalled
 }
 
 // MissingImages returns the services whose last inspection found no RBD image.
 func (s *Storage) MissingImages(state core.State) []core.ServiceName {
-	return s.failedWith(state, worker.CodeImageMissing)
-}
-
-// CephIsStalled reports whether Ceph did not respond to the last inspection of some service's image.
-func (s *Storage) CephIsStalled(state core.State) bool {
-	return len(s.failedWith(state, worker.CodeCephAway)) > 0
-}
-
-func (s *Storage) failedWith(state core.State, code worker.Code) []core.ServiceName {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var names []core.ServiceName
 	for _, svc := range state.Spec.Services {
-		if s.failed[svc.Name] == code {
+		if s.missing[svc.Name] {
 			names = append(names, svc.Name)
 		}
 	}

@@ -27,31 +27,34 @@ func allOSDsDown(ctx context.Context, c *harness.Cluster) error {
 		_, err := client.AwaitAck(ctx, time.Now(), time.Minute)
 		return err
 	}
-	if err := acknowledged(); err != nil {
+	markDown := func() error {
+		_, err := c.Ceph(ctx, "osd", "down", "0", "1", "2")
 		return err
 	}
-	began := time.Now()
-	if _, err := c.Ceph(ctx, "osd", "down", "0", "1", "2"); err != nil {
-		return err
+	awaitUp := func() error {
+		return harness.Await(ctx, time.Minute, "all OSDs to be up", func() error { return osdsAreUp(ctx, c) })
 	}
-	// Clients would go on with their old map. They fetch the new one when they lose a connection, as they do with the switch.
-	err = harness.Each(c.Nodes(), func(n *lab.Node) error {
-		_, err := n.Exec(ctx, "ss", "--tcp", "--kill", "dport >= :6800 and dport <= :7568")
-		return err
-	})
+	err = harness.InTurn(
+		acknowledged,
+		// Clients fetch the new map when they lose a connection, and then stall.
+		markDown, func() error { return disconnectFromOSDs(ctx, c) }, awaitUp, acknowledged,
+		// Otherwise they go on with their old map, and only new clients would wait.
+		func() error { return c.AwaitCandidates(ctx, time.Minute) },
+		markDown, awaitUp, acknowledged,
+	)
 	if err != nil {
 		return err
 	}
-	if err := harness.Await(ctx, time.Minute, "all OSDs to be up", func() error { return osdsAreUp(ctx, c) }); err != nil {
-		return err
-	}
-	if err := acknowledged(); err != nil {
-		return err
-	}
-	c.Logf("the front-end accepts writes again after %.1f s", time.Since(began).Seconds())
 	client.Stop()
 	verdict, err := client.Verify(ctx)
 	return errors.Join(err, harness.NothingLost(verdict), c.StaysAt(ctx, holder, epoch), neverFailed(ctx, c, holder))
+}
+
+func disconnectFromOSDs(ctx context.Context, c *harness.Cluster) error {
+	return harness.Each(c.Nodes(), func(n *lab.Node) error {
+		_, err := n.Exec(ctx, "ss", "--tcp", "--kill", "dport >= :6800 and dport <= :7568")
+		return err
+	})
 }
 
 func osdsAreUp(ctx context.Context, c *harness.Cluster) error {

@@ -20,7 +20,7 @@ import (
 
 // Under the name oned the front-end starts as OpenNebula 7.4 does: it starts the drivers of
 // oned.conf one after the other, sleeps, and starts onemonitord, which has drivers of its own. The
-// processor times make it as slow as a real one on the machine of docs/dev/bench.md.
+// processor times make it as slow as a real one on a 2.0 GHz Xeon.
 const (
 	onedCPU     = 250 * time.Millisecond
 	driverCPU   = 250 * time.Millisecond
