@@ -22,6 +22,9 @@ const GuestPool = "one"
 // guestInit is all that a real guest runs. It counts on from the number in the first sector of its disk. Each
 // line on its console begins with a line break, because a guest that loses its power leaves half of one. It does not
 // write while its second disk begins with "wait", and it repeats a write that has failed. It runs the scripts of GuestRun.
+//
+// A subshell prints the lines, because init gets a SIGCHLD for every background process. That signal interrupts
+// a write to the console, and busybox's shell drops the text without an error.
 const guestInit = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mount -t devtmpfs none /dev
@@ -31,20 +34,23 @@ ip address add $address/24 dev eth0
 ip link set eth0 up
 arping -q -U -c 1 -I eth0 $address &
 nc -ll -p 2637 -e /bin/sh &
-count=$(head -c 20 /dev/vda | tr -dc 0-9)
-count=${count:-0}
-printf '\nfound %s %s ;' $count $node
-while head -c 4 /dev/vdb | grep -q wait; do sleep 0.5; done
-dmesg -n 1
-while :; do
-	if printf '%-511s\n' $((count + 1)) | dd of=/dev/vda bs=512 iflag=fullblock conv=fsync,notrunc 2>/dev/null; then
-		count=$((count + 1))
-		printf '\nwrote %s %s ;' $count $node
-	else
-		printf '\nfailed %s %s ;' $count $node
-	fi
-	sleep 0.2
-done
+(
+	count=$(head -c 20 /dev/vda | tr -dc 0-9)
+	count=${count:-0}
+	printf '\nfound %s %s ;' $count $node
+	while head -c 4 /dev/vdb | grep -q wait; do sleep 0.5; done
+	dmesg -n 1
+	while :; do
+		if printf '%-511s\n' $((count + 1)) | dd of=/dev/vda bs=512 iflag=fullblock conv=fsync,notrunc 2>/dev/null; then
+			count=$((count + 1))
+			printf '\nwrote %s %s ;' $count $node
+		else
+			printf '\nfailed %s %s ;' $count $node
+		fi
+		sleep 0.2
+	done
+)
+exit
 `
 
 // makeGuestFiles makes vmlinuz and initrd in the folder $0, from Debian's kernel for clouds. $1 is guestInit.
