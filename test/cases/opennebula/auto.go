@@ -125,7 +125,7 @@ func deploymentRepaired(ctx context.Context, o *cloud.Cloud) error {
 	if err != nil {
 		return err
 	}
-	interrupted, err := o.Deploy(ctx, strconv.Itoa(o.Outside.Index-1), "COPY = 5s")
+	interrupted, err := beginDeployment(ctx, o, o.Outside)
 	if err != nil {
 		return err
 	}

@@ -243,14 +243,21 @@ func holderDies(ctx context.Context, o *cloud.Cloud) error {
 	if err != nil {
 		return err
 	}
-	if _, err := o.Deploy(ctx, strconv.Itoa(n.Index-1), "COPY = 5s"); err != nil {
-		return err
-	}
-	// OpenNebula records whole seconds, and keepone leaves an operation from the second of the failover to the operator.
-	if err := harness.Pass(ctx, time.Second); err != nil {
+	if _, err := beginDeployment(ctx, o, n); err != nil {
 		return err
 	}
 	return lose(ctx, o, holder)
+}
+
+// beginDeployment returns the ID of a new virtual machine whose disks are being copied to a host. It returns after
+// a second, because OpenNebula records whole seconds, and keepone leaves an operation from the second of a failover
+// to the operator.
+func beginDeployment(ctx context.Context, o *cloud.Cloud, host *lab.Node) (int, error) {
+	id, err := o.Deploy(ctx, strconv.Itoa(host.Index-1), "COPY = 5s")
+	if err != nil {
+		return 0, err
+	}
+	return id, harness.Pass(ctx, time.Second)
 }
 
 // deadBMC waits until the request to fence the hanging host has failed. Its virtual machines still run
