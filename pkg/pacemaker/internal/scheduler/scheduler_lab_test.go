@@ -69,16 +69,27 @@ func TestLossOfTheHolder(t *testing.T) {
 	}
 }
 
+// Without a quorum, no service moves. Whether one keeps running depends on no-quorum-policy, which the setup sets to freeze.
 func TestEveryLossCostsTheQuorumIfCorosyncIsStoppedOnANode(t *testing.T) {
-	inEachStyle(t, "n3", func(t *testing.T, c cluster) {
-		c.run(`crm_simulate --in-place --xml-file "$CIB_file" --node-down n3`)
-		f := c.forecast(votesOf("n1", "n2"))
-		for lost, want := range map[core.NodeName]string{"n1": "with 1 of 3 votes", "n2": "with 1 of 3 votes", "n3": "[n1]"} {
-			if got := describe(f.Losses[lost].Services["one"]); !strings.Contains(got, want) {
-				t.Errorf("after the loss of %s: got %q, want %q", lost, got, want)
+	const noQuorum = "with 1 of 3 votes"
+	for name, tt := range map[string]struct{ script, withoutN2 string }{
+		"freeze": {"true", "[n1]"},
+		"stop":   {"crm_attribute --name no-quorum-policy --update stop", noQuorum},
+	} {
+		inEachStyle(t, name, func(t *testing.T, c cluster) {
+			c.run(tt.script)
+			c.run(`crm_simulate --in-place --xml-file "$CIB_file" --node-down n3`)
+			f := c.forecast(votesOf("n1", "n2"))
+			for lost, want := range map[core.NodeName]string{"n1": noQuorum, "n2": tt.withoutN2, "n3": "[n1]"} {
+				if got := describe(f.Losses[lost].Services["one"]); !strings.Contains(got, want) {
+					t.Errorf("after the loss of %s: got %q, want %q", lost, got, want)
+				}
 			}
-		}
-	})
+			if got := f.Losses["n2"].NoQuorum; !strings.Contains(got, noQuorum) {
+				t.Errorf("the quorum after the loss of n2: got %q, want %q", got, noQuorum)
+			}
+		})
+	}
 }
 
 func TestServiceThatPacemakerKeepsDown(t *testing.T) {
