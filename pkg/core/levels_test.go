@@ -21,8 +21,8 @@ func TestSettingLevelsNameFields(t *testing.T) {
 
 // TestReleasedLevelsGainNoSetting: a released version would halt at a new setting that claims its level.
 func TestReleasedLevelsGainNoSetting(t *testing.T) {
-	const lastReleased = 19
-	released := map[int]int{0: 58, 2: 1, 4: 1, 5: 3, 8: 1, 9: 1, 11: 14, 12: 6, 13: 6, 14: 1, 15: 26, 16: 6, 17: 1, 18: 7}
+	const lastReleased = 20
+	released := map[int]int{0: 58, 2: 1, 4: 1, 5: 3, 8: 1, 9: 1, 11: 14, 12: 6, 13: 6, 14: 1, 15: 26, 16: 6, 17: 1, 18: 7, 20: 1}
 	counted := map[int]int{}
 	for _, levels := range settingLevels {
 		for _, level := range levels {
