@@ -144,6 +144,14 @@ func sysfs(t *testing.T, more ...string) string {
 	return sys
 }
 
+// TestDeviceThatIsBeingRemovedIsNoUser: a job can read the layout while a stop removes the service's device.
+func TestDeviceThatIsBeingRemovedIsNoUser(t *testing.T) {
+	l := readLayout(sysfs(t, "dm-0/holders/dm-1"), core.LUNPrefix+"60")
+	if len(l.foreign) > 0 || len(l.own) > 0 {
+		t.Errorf("the LUN has the foreign users %q and the own devices %q, expected none", l.foreign, l.own)
+	}
+}
+
 func TestHoldersInTheKernel(t *testing.T) {
 	sys := sysfs(t)
 	if l, all := readLayout(sys, core.LUNPrefix+"60"), fmt.Sprint(List(sys)); l.multipath != "dm-0" || len(l.foreign) > 0 || all != "[{/dev/disk/by-id/wwn-0x60 1048576 2}]" {
@@ -153,6 +161,8 @@ func TestHoldersInTheKernel(t *testing.T) {
 		"the logical volume vg-root": {"dm-0/holders/dm-1", "dm-1/dm/uuid LVM-x", "dm-1/dm/name vg-root"},
 		"the RAID md127":             {"sdc/sdc1/holders/md127"},
 		"has other paths too":        {"dm-0/slaves/sda"},
+		"the device dm-1 by-hand":    {"dm-0/holders/dm-1", "dm-1/dm/name by-hand"},
+		"the device bcache0":         {"dm-0/holders/bcache0"},
 	} {
 		if sys := sysfs(t, files...); !strings.Contains(fmt.Sprint(readLayout(sys, core.LUNPrefix+"60").foreign), want) || len(List(sys)) > 0 {
 			t.Errorf("%v is not refused as %s", files, want)

@@ -103,7 +103,13 @@ func readLayout(sys, lun string) layout {
 
 func (l *layout) addHolders(device string) {
 	for _, holder := range slices.Concat(l.list(device, "holders/*"), l.list(device, device+"*/holders/*")) {
-		name, uuid := l.read(holder, "dm/name"), l.read(holder, "dm/uuid")
+		// The kernel drops the name and the UUID of a device that it removes, and lists it as a holder a little longer.
+		// Nothing has that device open. The name is read last, because a device may have no UUID.
+		uuid := l.read(holder, "dm/uuid")
+		name := l.read(holder, "dm/name")
+		if strings.HasPrefix(holder, "dm-") && uuid == "" && name == "" {
+			continue
+		}
 		foreignPath := slices.ContainsFunc(l.list(holder, "slaves/*"), func(slave string) bool {
 			return !slices.ContainsFunc(l.paths, func(p path) bool { return p.name == slave })
 		})
