@@ -25,8 +25,17 @@ type trunkBridge struct {
 	beforeCut, afterCut string
 }
 
+// delaySwitch keeps ovs-vswitchd from starting in the first 10 s after a boot. Version 3.1.0 counts no processors during
+// that time. On a machine with one or two, it then opens no socket for upcalls, and forwards nothing until it is restarted.
+const delaySwitch = `mkdir -p /etc/systemd/system/ovs-vswitchd.service.d
+cat >/etc/systemd/system/ovs-vswitchd.service.d/delay.conf <<'END'
+[Service]
+ExecStartPre=/bin/sh -c "while grep -q '^[0-9][.]' /proc/uptime; do sleep 1; done"
+END
+`
+
 var switchBridge = trunkBridge{
-	install: `systemctl unmask --quiet openvswitch-switch ovsdb-server ovs-vswitchd ovs-record-hostname
+	install: delaySwitch + `systemctl unmask --quiet openvswitch-switch ovsdb-server ovs-vswitchd ovs-record-hostname
 		systemctl enable --quiet --now openvswitch-switch
 		ovs-vsctl --timeout=60 add-br br0 -- add-bond br0 bond0 eth0 eth2 bond_mode=active-backup trunks=$VLAN \
 			-- add-port br0 host0 tag=$VLAN -- set Interface host0 type=internal`,
