@@ -174,19 +174,16 @@ func awaitCache(ctx context.Context, c *harness.Cluster, n *lab.Node, state stri
 	})
 }
 
-// warmCache reads a file in random order until the cache answers, and then the same blocks of the
-// image. Both speeds are printed and not judged, because they depend on the disks below.
+// warmCache writes a file, and reads it in random order until the cache serves a fifth of all reads. No fixed number of
+// reads is enough for that, because the kernel fills the cache in the background.
 func warmCache(ctx context.Context, c *harness.Cluster, n *lab.Node) error {
-	out, err := harness.Sh(ctx, n, "dd if=/dev/urandom of="+hot+` bs=1M count=8 conv=fsync,notrunc status=none
-		read_all() { fio --name=hot --readonly --rw=randread --bs=64k --size=8m --direct=1 --loops=$1 --minimal "$2" "$3" | cut -d';' -f7,8; }
-		echo "KiB/s;IOPS through the cache: $(read_all 8 --filename=`+hot+` --offset=0)"
-		at=$(filefrag -e `+hot+` | awk '$1 == "0:" { print $4 + 0; exit }')
-		echo "of the plain image: $(read_all 4 --filename=$(ls /dev/rbd[0-9]* | head -1) --offset=$((at * 4096)))"`)
-	c.Logf("8 MiB in reads of 64 KiB: %s", out)
-	if err != nil {
+	if _, err := harness.Sh(ctx, n, "dd if=/dev/urandom of="+hot+" bs=1M count=8 conv=fsync,notrunc status=none"); err != nil {
 		return err
 	}
 	return harness.Await(ctx, machines.StepLimit, "the cache answers", func() error {
+		if err := readHotFile(ctx, c, n); err != nil {
+			return err
+		}
 		is, err := cache(ctx, c, n)
 		if err == nil && (is.HitRate < 0.2 || is.DirtyBytes != 0) {
 			return fmt.Errorf("it is %+v", is)
@@ -194,6 +191,17 @@ func warmCache(ctx context.Context, c *harness.Cluster, n *lab.Node) error {
 		c.Logf("cache: %+v", is)
 		return err
 	})
+}
+
+// readHotFile reads the file in random order, and then the same blocks of the image. Both speeds are printed and not
+// judged, because they depend on the disks below.
+func readHotFile(ctx context.Context, c *harness.Cluster, n *lab.Node) error {
+	out, err := harness.Sh(ctx, n, `read_all() { fio --name=hot --readonly --rw=randread --bs=64k --size=8m --direct=1 --loops=$1 --minimal "$2" "$3" | cut -d';' -f7,8; }
+		echo "KiB/s;IOPS through the cache: $(read_all 8 --filename=`+hot+` --offset=0)"
+		at=$(filefrag -e `+hot+` | awk '$1 == "0:" { print $4 + 0; exit }')
+		echo "of the plain image: $(read_all 4 --filename=$(ls /dev/rbd[0-9]* | head -1) --offset=$((at * 4096)))"`)
+	c.Logf("8 MiB in reads of 64 KiB: %s", out)
+	return err
 }
 
 // losesItsDisk removes the cache's disk from the holder while a client writes.
