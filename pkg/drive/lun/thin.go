@@ -168,6 +168,9 @@ func inBytes(size uint64) string { return strconv.FormatUint(size, 10) + "b" }
 
 // Make creates the group on a device whose beginning is empty, and returns the device of the volume.
 func (t Thin) Make(ctx context.Context) (string, error) {
+	if err := t.renameLeftovers(ctx); err != nil {
+		return "", err
+	}
 	if err := t.each(ctx,
 		[]string{"vgcreate", "--yes", "--setautoactivation", "n", "--systemid", "", "--physicalextentsize", "1m", t.header.Group, t.device},
 		[]string{
@@ -199,6 +202,9 @@ func (t Thin) activate(ctx context.Context, name string) (string, error) {
 }
 
 func (t Thin) deviceOf(name string) (string, error) {
+	if err := t.refuseLeftover(name); err != nil {
+		return "", err
+	}
 	if device := t.u.named(t.mapperName(name)); device != "" {
 		return "/dev/" + device, nil
 	}

@@ -99,6 +99,9 @@ func (t Thin) keep(ctx context.Context, name string, all []ceph.Snapshot) error 
 	if _, has := ceph.FindSnapshot(all, name); has {
 		return t.u.fail(fault.CodeSnapshot, "already has a snapshot %q", name)
 	}
+	if err := t.refuseLeftover(volumeName); err != nil { // lvcreate loads the table of an active origin
+		return err
+	}
 	s := ceph.Snapshot{ID: uint64(time.Now().UnixMilli())}
 	if len(all) > 0 {
 		s.ID = max(s.ID, all[len(all)-1].ID+1)

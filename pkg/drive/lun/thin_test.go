@@ -30,6 +30,33 @@ func TestSnapshotsOfLVM(t *testing.T) {
 	}
 }
 
+// withLeftovers returns the group g. Its clone is in use, and a stop has cut off its volume and a snapshot.
+func withLeftovers(t *testing.T) Thin {
+	t.Helper()
+	sys := sysfs(t, "dm-4/dm/name g-clone", "dm-4/slaves/dm-3", "dm-5/dm/name g-volume", "dm-6/dm/name g-s1", "dm-7/dm/name g2-volume")
+	return Thin{u: &Unit{layout: layout{sys: sys}}, header: Header{Group: "g"}}
+}
+
+func TestLeftoversOfTheGroup(t *testing.T) {
+	if got := fmt.Sprint(withLeftovers(t).leftovers()); got != "[dm-5 dm-6]" {
+		t.Errorf("the leftovers are %s, expected dm-5 and dm-6", got)
+	}
+}
+
+func TestLeftoverIsNotUsed(t *testing.T) {
+	thin := withLeftovers(t)
+	if device, err := thin.deviceOf(cloneName); device != "/dev/dm-4" {
+		t.Errorf("the clone has the device %q: %v", device, err)
+	}
+	const advice = "fuser -vm /dev/dm-5"
+	if _, err := thin.Volume(); err == nil || !strings.Contains(err.Error(), advice) {
+		t.Errorf("the device of a volume that was cut off: %v", err)
+	}
+	if err := thin.keep(t.Context(), "a", nil); err == nil || !strings.Contains(err.Error(), advice) {
+		t.Errorf("a snapshot of a volume that was cut off: %v", err)
+	}
+}
+
 func TestPoolUsage(t *testing.T) {
 	for status, want := range map[string]float64{
 		"0 593920 thin-pool 3 32/1024 1160/4640 - rw discard_passdown queue_if_no_space - 256\n": 0.25,

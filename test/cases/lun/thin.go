@@ -198,13 +198,32 @@ func (s *san) keptIfDone(n *lab.Node) func() error {
 		! grep -q ^Done /root/cut || grep -qw cut /root/list`)
 }
 
-// stoppedThin works without a holder. The restored volume has every record.
+// openVolumesScript leaves two readers, as an operator might: one of the snapshot "open", and one of the volume.
+const openVolumesScript = `
+snapshot=$(lvs --noheadings -o lv_path -S lv_tags=keepone.open | xargs)
+lvchange -ay -K $snapshot || exit
+sleep 3600 <$snapshot >/dev/null 2>&1 &
+sleep 3600 <$(dirname $snapshot)/volume >/dev/null 2>&1 &
+echo $! >/root/reader`
+
+// closeVolumeScript finds the reader of the volume as keepone advises, and stops it. The other reader stays.
+const closeVolumeScript = `
+volume=$(realpath /dev/keepone_*/volume)
+fuser -vm $volume | grep -w $(cat /root/reader) && kill $(cat /root/reader) || exit
+while [ -e $volume ]; do sleep 1; done`
+
+// stoppedThin works without a holder, on the node where the stop has cut off two readers. The restored volume has
+// every record.
 func (s *san) stoppedThin() error {
-	n, place := s.Node(1), "restic:/root/restic --password-file /root/password"
-	return s.whileWriting(
-		s.Prints(n, "service stop one --yes", true), s.Prints(s.Node(2), "volume snapshot remove one later", true),
-		s.on(n, "echo secret >/root/password"), s.Prints(n, "volume backup one --init --to "+place, true),
-		s.on(n, "! dmsetup ls | grep keeponejob && dd if=/dev/zero of="+s.lun+" bs=1M count=1 oflag=direct"),
-		s.Prints(n, "volume restore one --yes --from "+place, true), s.Prints(n, "service start one", true), s.whole,
-	)
+	const place = "restic:/root/restic --password-file /root/password"
+	return s.withHolder(func(n, other *lab.Node) error {
+		return s.whileWriting(
+			s.Prints(n, "volume snapshot one --name open", true), s.on(n, openVolumesScript),
+			s.Prints(n, "service stop one --yes", true), s.Prints(other, "volume snapshot remove one later", true),
+			s.Prints(n, "volume snapshot one", false, "has been open since the service stopped here"), s.on(n, closeVolumeScript),
+			s.on(n, "echo secret >/root/password"), s.Prints(n, "volume backup one --init --to "+place, true),
+			s.on(n, "ls /dev/keepone_*/s* && ! dmsetup ls | grep keeponejob && dd if=/dev/zero of="+s.lun+" bs=1M count=1 oflag=direct"),
+			s.Prints(n, "volume restore one --yes --from "+place, true), s.Prints(n, "service start one", true), s.whole,
+		)
+	})()
 }
