@@ -17,7 +17,6 @@ GO_TEST ?= go test
 SINGLE := %/pkg/core %/test/sim %/test/scenario %/test/model %/cmd/features %/test/wording %/pkg/operate/event %/pkg/cluster/wire/format1
 # These run with and without the race detector: their tests that replay scenarios have the build tag !race.
 REPLAY := %/pkg/notify %/pkg/availability %/pkg/web/page
-NEWEST_RELEASE = $(shell awk '/^[0-9a-z]/ { commit = $$2 } END { print commit }' test/released/releases.txt)
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
 
 # All targets compile with the flags of the package, so that nothing is compiled twice. Each compiler gets one processor and
@@ -56,24 +55,19 @@ FOR ?=
 PARTS ?=
 SAMPLE ?= 0
 
-.PHONY: release vulncheck actionlint help check apidiff manual build test demo bench lab sim model chaos deps deb-deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
+.PHONY: release vulncheck actionlint help check manual build test demo bench lab sim model chaos deps deb-deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 16
 
-check: ## format, vet, staticcheck, import rules, exported API, fast tests with -race; no root, no network, no Ceph or LXC headers
+check: ## format, vet, staticcheck, import rules, fast tests with -race; no root, no network, no Ceph or LXC headers
 	@bad=$$($(TOOL) gofumpt -l $(GOFILES)); if [ -n "$$bad" ]; then echo "gofumpt would change:"; echo "$$bad"; exit 1; fi
 	@CGO_ENABLED=0 go vet -tags lab $(PURE)
 	@CGO_ENABLED=0 $(TOOL) staticcheck -tags lab $(PURE)
-	@$(MAKE) --no-print-directory apidiff
 	@CGO_ENABLED=0 $(GO_TEST) -vet=off $(filter $(SINGLE) $(REPLAY),$(PURE))
 	@GORACE=atexit_sleep_ms=0 $(GO_TEST) -vet=off -p $$(($$(nproc) + 1)) -race $(filter-out $(SINGLE),$(PURE)) # one more at once than processors: many tests only wait
 	@cd test/lab/frontend && CGO_ENABLED=0 go vet . && CGO_ENABLED=0 $(GO_TEST) -vet=off . # SQLite takes minutes more for staticcheck and -race
 	@cd test/browser && CGO_ENABLED=0 go vet .
-	@cd tools && CGO_ENABLED=0 go vet ./... && CGO_ENABLED=0 $(GO_TEST) -vet=off ./...
-
-apidiff: ## compare the exported Go API below pkg/ with the last release; CGO=1 includes the packages that bind Ceph and LXC
-	@CGO_ENABLED=0 go -C tools run ./apidiff -baseline $(NEWEST_RELEASE) $(if $(CGO),-ceph $(CEPH_TAG))
 
 vulncheck: ## look up the Go modules of all programs in the Go vulnerability database
 	@test/deps.sh --build

@@ -42,7 +42,7 @@ jobs:
           git config --global --add safe.directory '*'
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # apidiff and the upgrade cases build the releases
+          fetch-depth: 0 # the upgrade cases build the releases
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
