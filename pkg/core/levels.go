@@ -6,7 +6,7 @@ import "reflect"
 // version would halt at something that this one may commit: a command, a field of a command, a
 // setting, or a field of State. A feature is not used until State.Level shows that every member
 // supports it.
-const Level = levelPatience + ahead
+const Level = levelSafeDefaults + ahead
 
 // The level that introduced each feature. Features of the same release share a number. The numbers
 // are stored, so they never change.
@@ -70,6 +70,8 @@ const (
 	levelHangs = 19 // AssignFence.CephWaits, which only leaders of version 0.4 set
 
 	levelPatience = 20 // silent machines get time to return, and an expired lease pauses a service
+
+	levelSafeDefaults = 21 // protection is on by default
 )
 
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
@@ -89,6 +91,9 @@ const LevelHostSettings = levelHostSettings
 
 // LevelPatience is the lowest State.Level at which every node supports the features of version 0.5.
 const LevelPatience = levelPatience
+
+// LevelSafeDefaults is the lowest State.Level at which every node supports the features of version 0.6.
+const LevelSafeDefaults = levelSafeDefaults
 
 // settingLevels lists every field of Spec and of the types in it, with the level that introduced the field. A document
 // needs that level if the field is set, because an older member halts at a log entry with an unknown field. The default
