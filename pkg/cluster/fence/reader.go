@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
@@ -46,6 +44,7 @@ type Reader struct {
 
 	mu      sync.Mutex
 	handles map[core.NodeName]bmcEntry
+	updated chan struct{} // 1: Watch has to compare its machines with those of handles
 
 	closing sync.WaitGroup
 }
@@ -65,7 +64,7 @@ func (r *Reader) Know(nodes Nodes) { r.facts = nodes }
 
 // NewReader returns a Reader that knows no BMC yet. open makes a handle without talking to the BMC.
 func NewReader(open func(core.NodeName, core.BMCSpec) (Handle, error)) *Reader {
-	return &Reader{open: open, handles: map[core.NodeName]bmcEntry{}}
+	return &Reader{open: open, handles: map[core.NodeName]bmcEntry{}, updated: make(chan struct{}, 1)}
 }
 
 // Update replaces the Reader's machines with those of a cluster document. It keeps the handles whose settings did not
@@ -91,6 +90,10 @@ func (r *Reader) Update(nodes []core.NodeSpec) {
 		}
 	}
 	r.handles = next
+	select {
+	case r.updated <- struct{}{}:
+	default:
+	}
 }
 
 // Close closes every handle and waits until they are closed.
@@ -204,27 +207,6 @@ func (r *Reader) Ready(ctx context.Context, node core.NodeName, nodes Nodes) err
 		return fmt.Errorf("check BMC of %s: %w", node, check.distrust)
 	}
 	return nil
-}
-
-// Watch checks the BMC of every machine except self with Ready, one after the other, and reports each result. It
-// repeats that until ctx is done. The pause between two rounds averages every, which must be positive. It is jittered
-// so that the nodes of a cluster don't all query a BMC at once.
-func (r *Reader) Watch(ctx context.Context, self core.NodeName, every time.Duration, nodes Nodes, report func(core.NodeName, error)) {
-	for {
-		if err := clock.Pause(ctx, every/2+rand.N(every)); err != nil {
-			return
-		}
-		for _, node := range r.nodes() {
-			if node == self {
-				continue // many hosts can't reach their own BMC, and none has to
-			}
-			err := r.Ready(ctx, node, nodes)
-			if ctx.Err() != nil {
-				return
-			}
-			report(node, err)
-		}
-	}
 }
 
 func (r *Reader) nodes() []core.NodeName {
