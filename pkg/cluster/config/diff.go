@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -272,6 +273,10 @@ func (d *differ) probes(old, changed []core.ProbeSpec) {
 	}
 	for i, was := range old {
 		d.value("password of probe "+was.Kind, sensitive(was.Password), sensitive(changed[i].Password), EffectAtOnce, "")
+		if program := shell.Program(was.Command); program == shell.Program(changed[i].Command) {
+			before, after := shell.Join(was.Command...), shell.Join(changed[i].Command...)
+			d.value("arguments of probe "+was.Kind+":"+program, sensitive(before), sensitive(after), EffectAtOnce, "")
+		}
 		d.within("probe "+was.Kind, func() { probeSettings.diff(d, was, changed[i]) })
 	}
 }

@@ -9,11 +9,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // hiddenText replaces passwords.
-const hiddenText = "(hidden)"
+const hiddenText = shell.Hidden
 
 // EffectiveDocument returns a document with every setting, including defaults, and with hidden passwords. It begins with
 // a comment on the times after which a silent node is suspect, loses its leases and is down.

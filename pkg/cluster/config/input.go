@@ -52,6 +52,9 @@ func checkUserInput(r *reader, doc document) {
 	checkAddresses(r, doc)
 	checkHostNames(doc)
 	checkProbeCount(doc)
+	checkPrograms(doc)
+	checkLengths(r)
+	checkAddressCount(doc)
 	checkSize(r, doc)
 	for _, service := range doc.services {
 		if service.at.isEmpty("nodes") {
@@ -70,7 +73,7 @@ func checkCopiedTexts(r *reader, doc document) {
 		switch {
 		case text == "…" || text == "...":
 			dots = append(dots, t)
-		case t.isPassword() && (text == hiddenText || text == hiddenPassword):
+		case t.isSecret() && (text == hiddenText || text == hiddenPassword):
 			hiddenAt = append(hiddenAt, t)
 		default:
 			r.checkCharacters(t)
@@ -123,12 +126,16 @@ type keyedString struct {
 	raw  unstable.Range
 }
 
-func (f keyedString) isPassword() bool {
-	key := f.path[strings.LastIndexByte(f.path, '.')+1:]
+// key returns the last part of the path.
+func (f keyedString) key() string { return f.path[strings.LastIndexByte(f.path, '.')+1:] }
+
+// isSecret reports whether the string is a password or a word of a command, which are hidden when they are shown.
+func (f keyedString) isSecret() bool {
+	key := f.key()
 	if strings.HasSuffix(f.path, "."+optionsKey+"."+key) {
 		return isSecretOption(key, f.text) || f.text == hiddenText
 	}
-	return slices.Contains(secretKeys, key)
+	return slices.Contains(secretKeys, key) || key == commandKey
 }
 
 // texts appends every string in t to found, in the order of the file.

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2/unstable"
@@ -17,6 +18,41 @@ const maxDepth = 16
 // maxItems limits the keys, tables and list elements of a new document, because the time to check them grows
 // quadratically. A large cluster has a few thousand.
 const maxItems = 20_000
+
+// The limits of single values in a new document. The status and the history repeat such values.
+const (
+	maxName      = 255  // bytes of the values of nameKeys
+	maxValue     = 4096 // bytes of any other string that is shown: the longest path of Linux
+	maxAddresses = 64   // of one service
+)
+
+var nameKeys = []string{"pool", "namespace", "image", "user"}
+
+// checkLengths reports strings that are too long. Secrets are never shown, so only the size of the document limits them.
+func checkLengths(r *reader) {
+	for _, t := range r.root.texts(nil, "") {
+		limit := maxValue
+		if slices.Contains(nameKeys, t.key()) {
+			limit = maxName
+		}
+		if len(t.text) > limit && !t.isSecret() {
+			r.add(t.position, "%s is longer than %d bytes", t.path, limit)
+		}
+	}
+}
+
+// checkAddressCount reports each address beyond the limit, so that ParseChange lets a stored document lose such addresses
+// but not gain any.
+func checkAddressCount(doc document) {
+	for _, service := range doc.services {
+		network := service.at.table("network")
+		for i, address := range network.texts("addresses") {
+			if i >= maxAddresses {
+				network.r.add(address.position, "service %s has more than %d addresses: remove this one", service.Name, maxAddresses)
+			}
+		}
+	}
+}
 
 // isTooDeep reports whether a node, which is depth levels below its expression, exceeds maxDepth. Each part of a key and
 // each array counts as a level.

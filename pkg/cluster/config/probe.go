@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -38,8 +39,8 @@ var probeSettings = settingTable[core.ProbeSpec]{name: "service.probe", settings
 	},
 	{
 		key: "command", kind: kindStrings, byDefault: isNone, example: `["/usr/bin/true"]`,
-		about:  "Program and arguments of an `exec` probe",
-		value:  func(p core.ProbeSpec) any { return p.Command },
+		about:  "Program and arguments of an `exec` probe. Only `config show --document` as root shows the arguments",
+		value:  func(p core.ProbeSpec) any { return shell.HideArguments(p.Command) },
 		effect: summarized,
 	},
 	{
@@ -120,7 +121,7 @@ func formatProbes(probes []core.ProbeSpec) string {
 		if p.Port != 0 {
 			text += fmt.Sprintf(" :%d", p.Port)
 		}
-		for _, part := range []string{p.Path, strings.Join(p.Command, " "), p.User} {
+		for _, part := range []string{p.Path, strings.Join(shell.HideArguments(p.Command), " "), p.User} {
 			if part != "" {
 				text += " " + part
 			}
@@ -144,6 +145,18 @@ func checkProbeCount(doc document) {
 		for i, at := range service.at.list("probe") {
 			if i >= maxProbes {
 				at.problem("", fmt.Sprintf("service %s has more than %d probes: remove this one", service.Name, maxProbes))
+			}
+		}
+	}
+}
+
+// checkPrograms reports a command line that is written as one word. It can't run, and its arguments would be shown as
+// the name of the probe.
+func checkPrograms(doc document) {
+	for _, service := range doc.services {
+		for i, at := range service.at.list("probe") {
+			if command := service.Probes[i].Command; len(command) > 0 && !isProgram(command[0]) {
+				at.problem(commandKey, fmt.Sprintf(`the first word of %s must be only the program: ["mysqladmin", "ping"], or ["sh", "-c", "…"]`, at.fullKey(commandKey)))
 			}
 		}
 	}

@@ -38,31 +38,6 @@ func seal(text string, sealer func(password string) (string, error), inAddresses
 	})
 }
 
-const hiddenPassword = SealedPrefix + "hidden"
-
-// HidePasswords returns the document without passwords, for users who may read it but not change
-// it.
-func HidePasswords(text string) (string, error) {
-	r := newDocumentReader("cluster document", text)
-	if err := r.problems.err(); err != nil {
-		return "", err
-	}
-	return rewrite(text, r.root.secrets(nil, ""), func(s secret) (string, error) {
-		if s.inAddress() {
-			return core.HiddenPassword, nil
-		}
-		return hiddenPassword, nil
-	})
-}
-
-// HasHiddenPasswords reports whether a document is the result of HidePasswords.
-func HasHiddenPasswords(text string) bool {
-	r := newDocumentReader("cluster document", text)
-	return slices.ContainsFunc(r.root.secrets(nil, ""), func(s secret) bool {
-		return s.password() == hiddenPassword || (s.inAddress() && s.password() == core.HiddenPassword)
-	})
-}
-
 // CheckSealed reports sealed passwords that open can't decrypt, such as those of another cluster.
 // Otherwise the first fence would fail.
 func CheckSealed(text string, open func(sealed string) (string, error)) error {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
@@ -154,7 +155,7 @@ func execCheck(argv []string, run func(context.Context, []string) (int, string, 
 		case err != nil:
 			return fmt.Errorf("run %s: %w", argv[0], err)
 		case code != 0:
-			return fmt.Errorf("%s: exit code %d: %s", argv[0], code, xmlrpc.Excerpt(output))
+			return fmt.Errorf("%s: exit code %d: %s", argv[0], code, xmlrpc.Excerpt(shell.HideIn(output, argv)))
 		}
 		return nil
 	}

@@ -1,0 +1,112 @@
+package config
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2/unstable"
+
+	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+const hiddenPassword = SealedPrefix + "hidden"
+
+// commandKey is the key of a program with its arguments.
+const commandKey = "command"
+
+// HidePasswords returns the document for those who may read it but not change it. It has no passwords, and neither
+// comments nor arguments of commands, because those may contain one.
+func HidePasswords(text string) (string, error) {
+	r := newDocumentReader("cluster document", withoutComments(text))
+	if err := r.problems.err(); err != nil {
+		return "", err
+	}
+	return rewrite(r.text, r.root.arguments(r.root.secrets(nil, "")), func(s secret) (string, error) {
+		switch {
+		case s.key == commandKey:
+			return shell.Hidden, nil
+		case s.inAddress():
+			return core.HiddenPassword, nil
+		}
+		return hiddenPassword, nil
+	})
+}
+
+// HasHiddenPasswords reports whether a document lacks values that HidePasswords has replaced.
+func HasHiddenPasswords(text string) bool {
+	r := newDocumentReader("cluster document", text)
+	return slices.ContainsFunc(r.root.arguments(r.root.secrets(nil, "")), func(s secret) bool {
+		switch {
+		case s.key == commandKey:
+			return s.text == shell.Hidden
+		case s.inAddress() && s.password() == core.HiddenPassword:
+			return true
+		}
+		return s.password() == hiddenPassword
+	})
+}
+
+// arguments adds the words of each command in t to found, except for those that are only the name of a program.
+func (t *table) arguments(found []secret) []secret {
+	for _, key := range t.keys {
+		entry := t.entries[key]
+		if key != commandKey {
+			found = entry.arguments(found)
+			continue
+		}
+		for i, word := range entry.elements {
+			if word.value == nil || word.value.kind != unstable.String {
+				continue
+			}
+			if i > 0 || !isProgram(word.value.text) {
+				found = append(found, secret{word.value, key})
+			}
+		}
+	}
+	for _, element := range t.elements {
+		found = element.arguments(found)
+	}
+	return found
+}
+
+// isProgram reports whether the first word of a command contains nothing but the program.
+func isProgram(word string) bool { return shell.Program([]string{word}) == word }
+
+// withoutComments returns a document without its comments, and without the lines that contain only one. The result is
+// incomplete if text is not TOML.
+func withoutComments(text string) string {
+	text = strings.TrimPrefix(text, "\ufeff")
+	parser := unstable.Parser{KeepComments: true}
+	parser.Reset([]byte(text))
+	var comments []unstable.Range
+	for parser.NextExpression() {
+		for node := parser.Expression(); node != nil; node = node.Next() { // a comment at the end of a line is a sibling
+			comments = appendComments(comments, node)
+		}
+	}
+	slices.SortFunc(comments, func(a, b unstable.Range) int { return int(a.Offset) - int(b.Offset) })
+	var out strings.Builder
+	done := 0
+	for _, comment := range comments {
+		start := len(strings.TrimRight(text[:comment.Offset], " \t"))
+		out.WriteString(text[done:start])
+		done = int(comment.Offset + comment.Length)
+		isWholeLine := start == 0 || text[start-1] == '\n'
+		if rest, _, hasNextLine := strings.Cut(text[done:], "\n"); isWholeLine && hasNextLine {
+			done += len(rest) + len("\n")
+		}
+	}
+	out.WriteString(text[done:])
+	return out.String()
+}
+
+func appendComments(comments []unstable.Range, node *unstable.Node) []unstable.Range {
+	if node.Kind == unstable.Comment {
+		comments = append(comments, node.Raw)
+	}
+	for children := node.Children(); children.Next(); {
+		comments = appendComments(comments, children.Node())
+	}
+	return comments
+}
