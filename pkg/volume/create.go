@@ -53,27 +53,9 @@ const (
 	smallestXFS = 300 << 20
 )
 
-// changeVolume is volume for all callers. A restored or claimed volume may have an old state, which is recorded in
-// State before the first byte changes.
-func (s *Server) changeVolume(ctx context.Context, c requests.Caller, request CreateRequest, send func(any) error) (struct{}, error) {
-	turn := core.TurnBack{Service: request.Service, Cause: core.TurnRestore}
-	if request.Claim {
-		turn.Cause = core.TurnClaim
-	}
-	if (request.Claim || request.Restore != nil) && s.Cluster.State().Level >= core.LevelOf(turn) {
-		if _, err := s.volumeJob(request); err != nil { // refused
-			return struct{}{}, err
-		}
-		if err := s.Commit(ctx, turn); err != nil {
-			return struct{}{}, err
-		}
-	}
-	return s.volume(ctx, c, request, send)
-}
-
-// volume creates the volume of a service, or claims an existing one. The job continues if its caller disconnects,
+// changeVolume creates the volume of a service, or claims an existing one. The job continues if its caller disconnects,
 // except for the mount of an adoption.
-func (s *Server) volume(ctx context.Context, c requests.Caller, request CreateRequest, send func(any) error) (struct{}, error) {
+func (s *Server) changeVolume(ctx context.Context, c requests.Caller, request CreateRequest, send func(any) error) (struct{}, error) {
 	job, err := s.volumeJob(request)
 	if err != nil {
 		return struct{}{}, err
@@ -163,6 +145,7 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 	switch {
 	case request.Claim:
 		job.Claim = &ClaimJob{Epoch: service.Epoch + 1}
+		job.BeforeChange = s.turnBack(request.Service, core.TurnClaim)
 	case request.Adoption != "" && request.Size > 0:
 		job.Fill, job.Limit = &FillJob{Adoption: request.Adoption, Size: request.Size}, 0 // the copy of a front-end may take a day
 	case request.Adoption != "":
@@ -173,6 +156,7 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 			return job, err
 		}
 		job.Restore, job.Limit = &backup.Wanted{From: from, Service: request.Service, At: request.At}, 0 // takes as long as the copy
+		job.BeforeChange = s.turnBack(request.Service, core.TurnRestore)
 	default:
 		job.Create = &CreateJob{Size: request.Size, From: request.From}
 		if request.Debian != "" {
@@ -180,6 +164,23 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 		}
 	}
 	return job, nil
+}
+
+// turnBack returns the Job.BeforeChange that records in State that the volume may get an old state. The next start then
+// suspends OpenNebula's hosts, so a job that its checks refuse must not get that far.
+func (s *Server) turnBack(service core.ServiceName, cause core.TurnCause) func(context.Context) error {
+	return func(ctx context.Context) error {
+		turn := core.TurnBack{Service: service, Cause: cause}
+		state := s.Cluster.State()
+		// I3: the record applies only to later grants, and a node may have got one during the checks.
+		if _, err := s.jobOfStopped(&state, service); err != nil {
+			return err
+		}
+		if state.Level < core.LevelOf(turn) {
+			return nil
+		}
+		return s.Commit(ctx, turn)
+	}
 }
 
 // runVolumeJob runs the job of a request as an operation.

@@ -2,10 +2,14 @@ package volume
 
 import (
 	"cmp"
+	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -59,6 +63,41 @@ func TestVolumeJob(t *testing.T) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+// Only a restore or a claim that has passed its checks makes the next start compare the VMs.
+func TestOnlyACheckedJobTurnsTheVolumeBack(t *testing.T) {
+	requestsByCause := map[core.TurnCause]CreateRequest{
+		core.TurnRestore: {Service: "one", Restore: &core.BackupPlace{To: "/backups"}},
+		core.TurnClaim:   {Service: "one", Claim: true},
+	}
+	for cause, request := range requestsByCause {
+		for _, outcome := range []string{"refused", "started meanwhile", "checked"} {
+			synctest.Test(t, func(t *testing.T) {
+				s, v := newWithVolume(t)
+				if _, err := s.Do(t.Context(), operator, op.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore); err != nil {
+					t.Fatal(err)
+				}
+				v.Led.Lock()
+				v.Has.Spec.Services[0].Probes = []core.ProbeSpec{{Kind: "opennebula", User: "oneadmin", Password: "secret"}}
+				v.Led.Unlock()
+				s.Jobs.Run = func(ctx context.Context, job Job, _ func(JobProgress)) error {
+					switch outcome {
+					case "refused":
+						return &worker.Failure{Code: worker.CodeBackupTarget, Message: "it contains no backups"}
+					case "started meanwhile":
+						v.put("c", core.PhaseStarting)
+					}
+					return job.BeforeChange(ctx)
+				}
+				_, err := s.changeVolume(t.Context(), operator, request, requeststest.Ignore)
+				isTurned := v.State().Services["one"].TurnedBack.Cause == cause
+				if want := outcome == "checked"; isTurned != want || (err == nil) != want {
+					t.Errorf("%s, %s: turned back: %t, error: %v", cause, outcome, isTurned, err)
+				}
+			})
+		}
 	}
 }
 

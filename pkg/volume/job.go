@@ -41,7 +41,13 @@ type Job struct {
 	Epoch    core.Epoch `json:",omitempty"` // of its key on a LUN: the one after the newest grant
 	// NodeNumber makes its key on a LUN unique in the cluster.
 	NodeNumber int `json:",omitempty"`
+	// BeforeChange is called when a restore or a claim has passed its checks. The job waits for it, and is canceled
+	// if it fails.
+	BeforeChange func(context.Context) error `json:"-"`
 }
+
+// JobGo lets a job continue after a line with Checked. Without it, the job fails when standard input is closed.
+type JobGo struct{}
 
 // CreateJob creates the image. It fails if the image exists.
 type CreateJob struct {
@@ -82,6 +88,7 @@ type CompleteJob struct {
 type JobProgress struct {
 	Step    string // for people
 	Mount   string `json:",omitempty"` // directory where the image is mounted for FillJob
+	Checked bool   `json:",omitempty"` // the job waits for a JobGo
 	Grown   *Grown `json:",omitempty"` // with Done
 	Done    bool
 	Failure *worker.Failure `json:",omitempty"`
@@ -99,14 +106,22 @@ func RunJob(ctx context.Context, h worker.Helpers, job Job, each func(JobProgres
 		return fmt.Errorf("start volume helper: %w", err)
 	}
 	defer helper.Leave()
-	if job.Fill == nil { // a FillJob unmounts the volume at the end of its input
-		helper.CloseInput()
-	}
+	var denied error
 	err = helper.Wait(ctx, func(p JobProgress) worker.Outcome {
+		if p.Checked && job.BeforeChange != nil {
+			denied = job.BeforeChange(ctx)
+		}
+		if denied != nil {
+			helper.CloseInput()
+		} else if p.Checked {
+			_ = helper.Send(JobGo{}) // Wait notices if the helper has exited
+		}
 		each(p)
 		return worker.Outcome{Done: p.Done, Failure: p.Failure}
 	})
 	switch {
+	case denied != nil:
+		return denied
 	case errors.Is(err, worker.ErrInterrupted):
 		return fmt.Errorf("wait for the volume job, which continues: %w: %w", worker.ErrControl, ctx.Err())
 	case errors.Is(err, worker.ErrControl):

@@ -28,7 +28,8 @@ func TestMain(m *testing.M) {
 
 func fakeVolume() {
 	var job Job
-	if json.NewDecoder(os.Stdin).Decode(&job) != nil {
+	in := json.NewDecoder(os.Stdin)
+	if in.Decode(&job) != nil {
 		return
 	}
 	_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Step: "begun"})
@@ -44,6 +45,11 @@ func fakeVolume() {
 		_ = os.WriteFile(job.Volume.Mount, nil, 0o600)
 	case "fails":
 		_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Failure: &worker.Failure{Code: worker.CodeImageExists, Message: "it is there"}})
+	case "is checked":
+		_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Checked: true})
+		if in.Decode(&JobGo{}) == nil {
+			_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Done: true})
+		}
 	case "fine":
 		_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Done: true})
 	}
@@ -66,6 +72,18 @@ func TestVolume(t *testing.T) {
 				t.Errorf("%v", err)
 			}
 		})
+	}
+}
+
+func TestJobChangesNothingWithoutItsRecord(t *testing.T) {
+	for _, recorded := range []error{nil, errors.New("no quorum")} {
+		job := Job{BeforeChange: func(context.Context) error { return recorded }}
+		job.Volume.Spec.Image = "is checked"
+		isDone := false
+		err := RunJob(t.Context(), worker.Helpers{Binary: os.Args[0], Log: os.Stderr}, job, func(p JobProgress) { isDone = p.Done })
+		if !errors.Is(err, recorded) || isDone != (recorded == nil) {
+			t.Errorf("the record returned %v, and the job %v, done: %t", recorded, err, isDone)
+		}
 	}
 }
 

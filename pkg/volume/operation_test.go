@@ -373,7 +373,7 @@ func TestClaimAndUndoDuringBackup(t *testing.T) {
 			"create":   {CreateRequest{From: "/root.tar", Size: 1 << 30}, true},
 		} {
 			c.request.Service = "one"
-			if _, err := s.volume(t.Context(), operator, c.request, requeststest.Ignore); api.IsRefused(err) != c.refused || err != nil && !c.refused {
+			if _, err := s.changeVolume(t.Context(), operator, c.request, requeststest.Ignore); api.IsRefused(err) != c.refused || err != nil && !c.refused {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

@@ -3,6 +3,7 @@
 package helper
 
 import (
+	"bufio"
 	"context"
 	"io"
 
@@ -16,7 +17,7 @@ import (
 type backend interface {
 	// runJob executes a volume job, and returns its result in the fields of the last line. in is the rest of
 	// the helper's input.
-	runJob(ctx context.Context, job volume.Job, in io.Reader, report jobReporter) (volume.JobProgress, error)
+	runJob(ctx context.Context, job volume.Job, in *bufio.Reader, report jobReporter) (volume.JobProgress, error)
 	// openBackupSource prepares to read the volume. The caller must close the source.
 	openBackupSource(job volume.BackupJob) (backupSource, error)
 	// runClone clones the snapshot or restores the backup of a rehearsal, and keeps its container running

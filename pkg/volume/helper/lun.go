@@ -3,10 +3,10 @@
 package helper
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -32,12 +32,14 @@ type lunJob struct {
 	volume.Job
 	unit *lun.Unit
 	step func(string, ...any)
+	// awaitGo returns when keeponed lets the job change the volume.
+	awaitGo func() error
 }
 
-func (lunBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, report jobReporter) (last volume.JobProgress, err error) {
+func (lunBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, report jobReporter) (last volume.JobProgress, err error) {
 	err = withLUN(ctx, job.Volume.Spec, func(u *lun.Unit) (err error) {
 		u.NodeNumber = job.NodeNumber
-		j := lunJob{Job: job, unit: u, step: report.step}
+		j := lunJob{Job: job, unit: u, step: report.step, awaitGo: report.awaitGo(in)}
 		switch {
 		case job.Create != nil:
 			err = j.create(ctx)
@@ -103,13 +105,16 @@ func (j lunJob) beginVolume(ctx context.Context, size uint64) (lun.Header, error
 	}
 	borrow := func() error { return j.borrow(ctx) }
 	tryTakeover := func() error { return j.tryTakeover(ctx) }
-	// The second check is for a job on another node that was faster.
-	for _, step := range []func() error{isEmpty, borrow, tryTakeover, borrow, isEmpty, func() error { return j.unit.SetHeader(h) }} {
+	steps := []func() error{isEmpty, borrow, tryTakeover, borrow, isEmpty} // the second check is for a job on another node that was faster
+	if j.Restore != nil {
+		steps = append(steps, j.awaitGo)
+	}
+	for _, step := range steps {
 		if err := step(); err != nil {
 			return h, err
 		}
 	}
-	return h, nil
+	return h, j.unit.SetHeader(h)
 }
 
 // emptyDevice returns the device for the file system of a volume that was just begun. The caller must remove the
@@ -277,6 +282,9 @@ func (j lunJob) restore(ctx context.Context) error {
 // claim removes foreign keys, and takes ownership of a copied LUN or of another service's LUN.
 func (j lunJob) claim(ctx context.Context) error {
 	if _, err := j.unit.ContentOfAnyOwner(ctx); err != nil {
+		return err
+	}
+	if err := j.awaitGo(); err != nil {
 		return err
 	}
 	if err := j.borrow(ctx); err != nil {

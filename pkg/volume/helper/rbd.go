@@ -3,10 +3,10 @@
 package helper
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
-	"io"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
@@ -17,7 +17,7 @@ import (
 // rbdBackend is the backend for Ceph's RBD images.
 type rbdBackend struct{}
 
-func (rbdBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, report jobReporter) (last volume.JobProgress, err error) {
+func (rbdBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, report jobReporter) (last volume.JobProgress, err error) {
 	switch {
 	case job.Create != nil:
 		grace := min(shutdownTimeout, cmp.Or(job.Limit, shutdownTimeout))
@@ -25,7 +25,7 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, repo
 			return createVolume(ctx, v, *job.Create, report.step)
 		})
 	case job.Claim != nil:
-		err = claimVolume(ctx, job.Volume, *job.Claim, report.step)
+		err = claimVolume(ctx, job.Volume, *job.Claim, report.awaitGo(in), report.step)
 	case job.Fill != nil:
 		err = fillUntil(ctx, in, job.Volume, *job.Fill, report)
 	case job.Complete != nil:
@@ -35,7 +35,7 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, repo
 			return exportImage(ctx, v, *job.Export, report.step)
 		})
 	case job.Restore != nil:
-		err = restoreVolume(ctx, job.Volume, *job.Restore, report.step)
+		err = restoreVolume(ctx, job.Volume, *job.Restore, report.awaitGo(in), report.step)
 	case job.Snapshot != nil:
 		last.Snapshots, err = snapshotVolume(ctx, job.Volume, *job.Snapshot, report.step)
 	case job.Grow != nil:

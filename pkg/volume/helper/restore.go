@@ -20,7 +20,7 @@ import (
 
 // restoreVolume creates the image from a chain of backups. Until the restore is complete, it is marked as
 // incomplete, so that no node starts it. After a failure there is no image.
-func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, step func(string, ...any)) error {
+func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, awaitGo func() error, step func(string, ...any)) error {
 	dir, chain, err := findBackups(ctx, v.Ceph, order)
 	if err != nil {
 		return err
@@ -38,9 +38,13 @@ func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, st
 	if err != nil {
 		return err
 	}
-	last := chain[len(chain)-1]
-	step("restore image %s of %s from the backup of %s", v.Spec.Name(), terminal.Size(last.ImageSize), last.Time.Format(time.RFC3339))
-	if err = checkUse(ctx, control, v.Spec); err == nil {
+	err = checkUse(ctx, control, v.Spec)
+	if err == nil {
+		err = awaitGo()
+	}
+	if err == nil {
+		last := chain[len(chain)-1]
+		step("restore image %s of %s from the backup of %s", v.Spec.Name(), terminal.Size(last.ImageSize), last.Time.Format(time.RFC3339))
 		err = fillFromBackups(ctx, v, dir, chain, step)
 	}
 	if err != nil {

@@ -60,6 +60,17 @@ func (report jobReporter) step(format string, args ...any) {
 	report(volume.JobProgress{Step: fmt.Sprintf(format, args...)})
 }
 
+// awaitGo returns a function that tells keeponed that the job has passed its checks, and waits until it may change the volume.
+func (report jobReporter) awaitGo(in *bufio.Reader) func() error {
+	return func() error {
+		report(volume.JobProgress{Checked: true})
+		if err := worker.ReadOrder(in, &volume.JobGo{}); err != nil {
+			return errors.New("keeponed did not record the change of the volume: repeat the command")
+		}
+		return nil
+	}
+}
+
 // runVolume executes one volume.Job and prints a volume.JobProgress line for each step.
 func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE) // the daemon may end before the job
@@ -338,7 +349,7 @@ func unpack(ctx context.Context, from, to string) error {
 
 // claimVolume cuts off every other client that owns or watches the image. The operator has
 // confirmed that this is right.
-func claimVolume(ctx context.Context, v worker.Volume, order volume.ClaimJob, step func(string, ...any)) error {
+func claimVolume(ctx context.Context, v worker.Volume, order volume.ClaimJob, awaitGo func() error, step func(string, ...any)) error {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return err
@@ -351,6 +362,9 @@ func claimVolume(ctx context.Context, v worker.Volume, order volume.ClaimJob, st
 	defer func() { _ = img.Close() }()
 	strangers, err := img.Strangers(ctx)
 	if err != nil {
+		return err
+	}
+	if err := awaitGo(); err != nil {
 		return err
 	}
 	if len(strangers) == 0 {
