@@ -5,7 +5,6 @@ keepone:
     keepone_package: keepone_0.5.0_amd64.deb
     keepone_cluster:
       cluster: garage
-      ceph-pool: rbd
       bridge: br0
       address: 10.0.0.50
       address-taken: true  # by the front-end that is to be adopted

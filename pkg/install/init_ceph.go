@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
@@ -27,8 +26,8 @@ type cephPlan struct {
 	isAdmin  bool // the key in use may create pools and users
 	later    bool // the operator connects this node to Ceph later
 	pools    []cephcli.Pool
-	newPool  bool // the pool has to be created
-	initPool bool // the pool has to be prepared for images
+	newPool  bool // init creates the pool
+	initPool bool // init prepares the pool for images
 	needUser bool // keepone's user has to be created, or to get the caps for the pool
 }
 
@@ -218,70 +217,6 @@ func (f *firstNode) reportMonitors(ctx context.Context) {
 			f.c.Notice("%s.", problem)
 		}
 	}
-}
-
-// choosePool asks for the pool of the front-end's image, and whether keepone may prepare Ceph for
-// it.
-func (f *firstNode) choosePool(ctx context.Context) (string, error) {
-	q := dialogue.Question{Key: "ceph-pool", Text: "Ceph pool for the front-end's image", Proposal: "rbd", Check: f.checkPool}
-	if names := f.ceph.imagePools(); len(names) > 0 {
-		q.Source = "found in Ceph: " + strings.Join(names, ", ")
-		if !slices.Contains(names, q.Proposal) {
-			q.Proposal = names[0]
-		}
-	} else if !f.ceph.later {
-		q.Source = "none for images yet"
-	}
-	for {
-		name, err := f.a.Text(ctx, q)
-		if err != nil || f.ceph.later {
-			return name, err
-		}
-		i := slices.IndexFunc(f.ceph.pools, func(p cephcli.Pool) bool { return p.Name == name })
-		f.ceph.newPool = i < 0
-		f.ceph.initPool = i < 0 || f.ceph.isAdmin && !f.ceph.pools[i].HasImages()
-		if f.ceph.newPool {
-			create, err := f.a.Agree(ctx, "ceph-create-pool", "Ceph has no pool "+name+". Create it?")
-			if err != nil {
-				return "", err
-			}
-			if !create && !f.a.Asks {
-				return "", fmt.Errorf("%w: Ceph has no pool %s. Set ceph-pool to another one, or ceph-create-pool = true, in the file of --answers", console.ErrRefused, name)
-			}
-			if !create {
-				continue
-			}
-		}
-		return name, f.offerUser(ctx, name)
-	}
-}
-
-func (p cephPlan) imagePools() []string {
-	var names []string
-	for _, pool := range p.pools {
-		if pool.HasImages() {
-			names = append(names, pool.Name)
-		}
-	}
-	return names
-}
-
-func (f *firstNode) checkPool(name string) error {
-	if name == "" || strings.ContainsAny(name, "/@ \t\"'") {
-		return errors.New("the name of a pool is needed, without /, @, quotes or spaces")
-	}
-	for _, pool := range f.ceph.pools {
-		if pool.Name == name && pool.Problem() != "" {
-			return errors.New(pool.Problem())
-		}
-		if pool.Name == name {
-			return nil
-		}
-	}
-	if !f.ceph.isAdmin && !f.ceph.later {
-		return fmt.Errorf("there is no pool %s, and this node has no key to create it", name)
-	}
-	return nil
 }
 
 // offerUser asks whether keepone may create its user, if that can't use the pool yet.

@@ -58,7 +58,7 @@ func (f *firstNode) steps() []string {
 	}
 	switch {
 	case f.ceph.newPool:
-		steps = append(steps, "create Ceph's pool "+f.plan.service.Volume.Pool)
+		steps = append(steps, "create Ceph's pool "+f.plan.service.Volume.Pool+", "+f.ceph.replication())
 	case f.ceph.initPool:
 		steps = append(steps, "prepare Ceph's pool "+f.plan.service.Volume.Pool+" for images")
 	}

@@ -141,8 +141,9 @@ func (f *firstNode) nextSteps(complete bool, invitation string) {
 	}
 	f.c.Printf("\nNext steps:\n")
 	if f.ceph.later {
-		step("Connect Ceph. This prints a script for a machine with Ceph's admin key:\n"+
+		step("Connect Ceph. This prints a script that creates the pool and the user:\n"+
 			"       keepone ceph setup --document %s\n"+
+			"     Run it on a machine with Ceph's admin key.\n"+
 			"     Copy ceph.conf and the keyring that it writes to %s here.\n", f.document, filepath.Dir(f.node.Ceph.Conf))
 	}
 	if s := f.plan.service; s != nil && !hasBridge(s.Network.Bridge) {

@@ -323,7 +323,7 @@ func TestExampleAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for key, want := range map[string]string{"links": "10.0.0.1,10.1.0.1", "address": "10.0.0.50", "ceph-pool": "rbd"} {
+	for key, want := range map[string]string{"links": "10.0.0.1,10.1.0.1", "address": "10.0.0.50", "ceph-pool": "keepone"} {
 		if a.Given[key] != want {
 			t.Errorf("%s = %q, want %q", key, a.Given[key], want)
 		}

@@ -114,31 +114,3 @@ func (c Client) Blocklist(ctx context.Context) ([]ceph.BlocklistEntry, error) {
 	}
 	return ceph.ParseBlocklist(out)
 }
-
-// Pools returns Ceph's pools.
-func (c Client) Pools(ctx context.Context) ([]Pool, error) {
-	out, err := c.ceph(ctx, "osd", "pool", "ls", "detail", "--format", "json")
-	if err != nil {
-		return nil, fmt.Errorf("query Ceph for its pools: %w", err)
-	}
-	return parsePools(out)
-}
-
-// CreatePool creates a pool for RBD images. A pool that exists is only initialised.
-func (c Client) CreatePool(ctx context.Context, name string) error {
-	if _, err := c.ceph(ctx, "osd", "pool", "create", name); err != nil {
-		return fmt.Errorf("create Ceph's pool %s: %w", name, err)
-	}
-	if _, err := c.run(ctx, "rbd", "pool", "init", name); err != nil {
-		return fmt.Errorf("initialise Ceph's pool %s: %w", name, err)
-	}
-	return nil
-}
-
-// CheckPool returns an error unless the client may use images of a pool, and Ceph responds.
-func (c Client) CheckPool(ctx context.Context, name string) error {
-	if _, err := c.run(ctx, "rbd", "ls", "--pool", name); err != nil {
-		return fmt.Errorf("list the images of Ceph's pool %s as client.%s: %w", name, c.User, err)
-	}
-	return nil
-}

@@ -25,10 +25,10 @@ func TestPools(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []Pool{
-		{Name: "rbd", Uses: []string{"rbd"}},
-		{Name: "vms"},
-		{Name: "coded", Erased: true, Uses: []string{"rbd"}},
-		{Name: "files", Uses: []string{"cephfs"}},
+		{Name: "rbd", Uses: []string{"rbd"}, Size: 1, MinSize: 1},
+		{Name: "vms", Size: 1, MinSize: 1},
+		{Name: "coded", Erased: true, Uses: []string{"rbd"}, Size: 4, MinSize: 3},
+		{Name: "files", Uses: []string{"cephfs"}, Size: 1, MinSize: 1},
 	}
 	if !reflect.DeepEqual(pools, want) {
 		t.Fatalf("got %+v", pools)
@@ -41,6 +41,25 @@ func TestPools(t *testing.T) {
 		}
 		if got := pools[i].HasImages(); got != (i == 0) {
 			t.Errorf("%s has images: %t", pools[i].Name, got)
+		}
+	}
+}
+
+func TestGrantsThatOpenImages(t *testing.T) {
+	for grant, want := range map[string]bool{
+		"profile rbd":                                 true,
+		"allow *":                                     true,
+		"profile rbd-read-only pool=keepone":          true,
+		`allow rwx pool "keepone"`:                    true,
+		"allow rw tag rbd *=*":                        true,
+		"profile rbd pool=one":                        false,
+		"profile rbd pool=keepone2":                   false,
+		"allow rw tag cephfs data=files":              false,
+		"allow class-read object_prefix rbd_children": false,
+		"": false,
+	} {
+		if got := opensImages(grant, "keepone"); got != want {
+			t.Errorf("%q: %t", grant, got)
 		}
 	}
 }

@@ -66,6 +66,7 @@ func installWithAnsible(ctx context.Context, l *lab.Lab) error {
 		func() error { return c.AwaitOnline(ctx, harness.FormLimit) },
 		func() error { return c.CreateVolume(ctx) },
 		func() error { return c.AwaitRunning(ctx, harness.FormLimit) },
+		func() error { _, err := l.RBD(ctx, "info", "keepone/one"); return err },
 		func() error {
 			return c.AwaitSaid(ctx, harness.FormLimit, c.Node(3), []string{"fence", "check"}, "Every node that may run a service can be fenced.")
 		},
@@ -79,7 +80,7 @@ func play(ctx context.Context, c *harness.Cluster, args ...string) (string, erro
 	return out, err
 }
 
-// writePlaybooks gives the first node the package, the role and an inventory.
+// writePlaybooks gives the first node the package, the role, an inventory, and the key with which init creates the pool.
 func writePlaybooks(ctx context.Context, c *harness.Cluster) error {
 	first := c.Node(1)
 	if err := os.CopyFS(first.Path(playbooks), os.DirFS(harness.InCheckout("packaging/ansible"))); err != nil {
@@ -87,6 +88,13 @@ func writePlaybooks(ctx context.Context, c *harness.Cluster) error {
 	}
 	file, err := harness.BuildPackage(ctx, c.Lab, first)
 	if err != nil {
+		return err
+	}
+	key, err := c.Ceph(ctx, "auth", "get-key", "client.admin")
+	if err != nil {
+		return err
+	}
+	if err := harness.Write(first, harness.AdminKeyring, "[client.admin]\n\tkey = "+strings.TrimSpace(key)+"\n"); err != nil {
 		return err
 	}
 	hosts := map[string]map[string]any{}

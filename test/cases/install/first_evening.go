@@ -41,7 +41,7 @@ func firstEvening(ctx context.Context, l *lab.Lab) error {
 	l.Logf("the terminal of %s:\n%s", n.Name, screen)
 	if err == nil {
 		err = harness.Contains("keepone init", screen, []string{
-			"Ceph responds", "service one " + lab.ServiceAddress(1) + "/24 on svc0", "client.keepone can use the pool rbd", "Next steps", "keepone volume create one",
+			"Ceph responds", "service one " + lab.ServiceAddress(1) + "/24 on svc0", "client.keepone can use the pool keepone", "Next steps", "keepone volume create one",
 		})
 	}
 	if err != nil {
@@ -52,6 +52,9 @@ func firstEvening(ctx context.Context, l *lab.Lab) error {
 		return err
 	}
 	if err := c.Says(ctx, n, []string{"config", "check", harness.ClusterFile}, "is valid: cluster evening, 1 node, 1 service."); err != nil {
+		return err
+	}
+	if _, err := l.RBD(ctx, "info", "keepone/one"); err != nil {
 		return err
 	}
 	return anotherEvening(ctx, c, n, strings.TrimSpace(key))
@@ -75,7 +78,7 @@ func anotherEvening(ctx context.Context, c *harness.Cluster, n *lab.Node, key st
 		return err
 	}
 	return errors.Join(
-		c.Says(ctx, n, []string{"init", "--answers", answers}, "Cluster another", "client.keepone can use the pool rbd", "Done: the cluster is created"),
+		c.Says(ctx, n, []string{"init", "--answers", answers}, "Cluster another", "client.keepone can use the pool keepone", "Done: the cluster is created"),
 		harness.Boot(ctx, n), c.Says(ctx, n, []string{"service", "start", harness.Service}, "Done"), c.AwaitRunning(ctx, harness.FormLimit),
 	)
 }
