@@ -192,17 +192,18 @@ func cephSetupCommand(c *console.Console) *cobra.Command {
 	var check, remove bool
 	cmd := &cobra.Command{
 		Use:   "setup",
-		Short: "Print or check the Ceph user and settings for a fast failover",
-		Long: "Prints a shell script that creates keepone's Ceph user with its caps. If Ceph runs on keepone's nodes, the script also " +
-			"contains settings that make Ceph recover sooner from the loss of a node, each with its benefit and risk. Review the " +
+		Short: "Print a script that creates keepone's pool and Ceph user, or check them",
+		Long: "Prints a shell script that creates the pools of the volumes if they are missing, and keepone's Ceph user with its caps. Review the " +
 			"script, then run it on a machine that has Ceph's admin key. The command itself changes nothing.\n\n" +
+			"With --tune the script also changes Ceph's timing, so that a Ceph on keepone's nodes recovers sooner from the loss of a node. " +
+			"It gives the benefit and the risk of each setting.\n\n" +
 			"With --check it tests the permissions of this node's key, and lists recommended settings that are missing from Ceph's " +
 			"configuration database. The exit code is 1 if a cap is missing.\n\n" +
 			"With --remove the script removes keepone's user, settings and blocklist entries. All services must be stopped, or have left.",
 		Example: "keepone ceph setup > ceph.sh\nkeepone ceph setup --document cluster.toml > ceph.sh\nkeepone ceph setup --check",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := atMostOneFlag(cmd, "remove", "check"); err != nil {
+		if err := atMostOneFlag(cmd, "remove", "check", "tune"); err != nil {
 			return err
 		}
 		if remove && (o.Document != "" || len(o.Pools) > 0) {
@@ -225,6 +226,7 @@ func cephSetupCommand(c *console.Console) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&o.Document, "document", "", "use the cluster document in this `file`, - for standard input (default: the current document)")
 	flags.StringArrayVar(&o.Pools, "pool", nil, "`name` of an additional pool for images, or POOL/NAMESPACE; may be repeated")
+	flags.BoolVar(&o.Tune, "tune", false, "also change Ceph's timing for a faster recovery")
 	flags.BoolVar(&check, "check", false, "check the caps and settings")
 	flags.BoolVar(&remove, "remove", false, "print a script that removes keepone from Ceph")
 	return cmd

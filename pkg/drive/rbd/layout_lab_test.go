@@ -23,7 +23,7 @@ import (
 // runSetup runs the script of `keepone ceph setup` as admin, with dir in place of /etc/ceph.
 func runSetup(t *testing.T, dir string, uses []ceph.Use) storage.Ceph {
 	t.Helper()
-	script := cephsetup.Script{User: "keepone", Uses: uses, Settings: ceph.DefaultSettings()}.Text()
+	script := cephsetup.Script{User: "keepone", Uses: uses, Tune: true, Settings: ceph.DefaultSettings()}.Text()
 	file := filepath.Join(dir, "setup.sh")
 	if err := os.WriteFile(file, []byte(strings.ReplaceAll(script, "/etc/ceph", dir)), 0o600); err != nil {
 		t.Fatal(err)

@@ -1,11 +1,13 @@
-// Package cephsetup writes the shell script that creates keepone's Ceph user and recommends
-// settings, checks a Ceph cluster against it, and rotates the user's key. pkg/base/ceph decides the caps and the settings.
+// Package cephsetup writes the shell script that creates keepone's pool and Ceph user, and on request
+// tunes Ceph. It also checks a Ceph cluster against that, and rotates the user's key.
+// pkg/base/ceph decides the caps and the settings.
 package cephsetup
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
@@ -20,6 +22,7 @@ type Options struct {
 	Document  string   // file with a cluster document; empty: use the current one, and query Ceph
 	Pools     []string // further ones, each POOL or POOL/NAMESPACE
 	ReadPools []string // that keepone only reads
+	Tune      bool     // also change Ceph's timing
 }
 
 // Print prints the script of `keepone ceph setup`. It changes nothing.
@@ -32,10 +35,15 @@ func Print(ctx context.Context, c *console.Console, o Options) error {
 	if err != nil {
 		return err
 	}
-	script := Script{User: node.Ceph.User, Uses: ceph.Volumes(spec), Settings: ceph.DefaultSettings(), Elsewhere: true}
+	script := Script{User: node.Ceph.User, Uses: ceph.Volumes(spec), Tune: o.Tune, Settings: ceph.DefaultSettings()}
 	for _, pool := range o.Pools {
 		name, namespace, _ := strings.Cut(pool, "/")
 		script.Uses = append(script.Uses, ceph.Use{Pool: name, Namespace: namespace})
+	}
+	for _, use := range script.Uses {
+		if !slices.Contains(script.Pools, use.Pool) {
+			script.Pools = append(script.Pools, use.Pool)
+		}
 	}
 	script.Uses = append(script.Uses, readOnly(o.ReadPools)...)
 	if o.Document != "" {
@@ -55,7 +63,10 @@ func Print(ctx context.Context, c *console.Console, o Options) error {
 	}
 	if found.Problem == "" {
 		script.Uses = append(script.Uses, found.Survey.Uses...)
-		script.Settings, script.Elsewhere = found.Survey.Recommended(spec.Nodes), false
+		script.Settings = found.Survey.Recommended(spec.Nodes)
+		script.Pools = slices.DeleteFunc(script.Pools, func(name string) bool {
+			return slices.ContainsFunc(found.Survey.Layout.Pools, func(p ceph.Pool) bool { return p.Name == name })
+		})
 	}
 	c.Printf("%s", script.Text())
 	return nil
@@ -79,8 +90,12 @@ func Check(ctx context.Context, c *console.Console) error {
 	for _, line := range missing {
 		c.Printf("%s.\n", line)
 	}
-	for _, line := range found.Survey.SlowSettings(spec.Nodes) {
+	slow := found.Survey.SlowSettings(spec.Nodes)
+	for _, line := range slow {
 		c.Printf("Optional: %s.\n", line)
+	}
+	if len(slow) > 0 {
+		c.Printf("`keepone ceph setup --tune` prints these settings, each with its risk.\n")
 	}
 	if len(missing) > 0 {
 		c.Printf("\nMissing caps: %d. `keepone ceph setup` prints the command that sets all of them.\n", len(missing))

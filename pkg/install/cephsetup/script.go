@@ -8,6 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 )
 
 // Script is what `keepone ceph setup` prints: a shell script.
@@ -17,10 +18,12 @@ type Script struct {
 	// Unknown is the reason why only the pools of the cluster document are known. It is empty if all pools are
 	// known.
 	Unknown string
+	// Pools are created if Ceph does not have them.
+	Pools []string
+	// Tune means that the operator has requested settings that make Ceph recover sooner.
+	Tune bool
 	// Settings are the recommended ones; none if Ceph runs on other machines.
 	Settings []ceph.Setting
-	// Elsewhere means that Ceph may run on other machines. The settings are then commented out.
-	Elsewhere bool
 }
 
 // Text returns the shell script.
@@ -29,25 +32,34 @@ func (s Script) Text() string {
 	b.WriteString("#!/bin/sh\n")
 	comment(&b, "", "Configures Ceph for keepone. Run this once on a machine with Ceph's admin key, and again when the pools change.")
 	b.WriteString("set -e\n\n")
+	if len(s.Pools) > 0 {
+		comment(&b, "", "Creates each missing pool with the CRUSH rule and the copies of the pool for images that has the most copies, "+
+			"or else with Ceph's defaults. Existing pools are not changed.")
+		b.WriteString(cephcli.CreatePoolsScript(s.Pools) + "\n")
+	}
 	s.user(&b)
-	b.WriteString("\n")
-	if len(s.Settings) == 0 {
-		comment(&b, "", "No monitor or OSD of Ceph runs on keepone's nodes, so Ceph's settings do not matter for a failover.")
-		return b.String()
-	}
-	advice, mark := "Delete those that you do not want.", ""
-	if s.Elsewhere {
-		advice, mark = "Remove the # before those that you want.", "# "
-	}
-	comment(&b, "", "Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes. Ceph then recovers sooner after the loss of a node. "+advice)
-	for _, setting := range s.Settings {
+	if s.Tune {
 		b.WriteString("\n")
-		comment(&b, "", fmt.Sprintf("%s: %s instead of %s.", setting.Name, setting.Text(setting.Value), setting.Text(setting.Default())))
-		comment(&b, "  Benefit: ", setting.Benefit)
-		comment(&b, "  Risk: ", setting.Risk)
-		b.WriteString(mark + setting.Command() + "\n")
+		s.settings(&b)
 	}
 	return b.String()
+}
+
+// settings writes the commands that change Ceph's timing.
+func (s Script) settings(b *strings.Builder) {
+	if len(s.Settings) == 0 {
+		comment(b, "", "No monitor or OSD of Ceph runs on keepone's nodes, so Ceph's settings do not matter for a failover.")
+		return
+	}
+	comment(b, "", "Settings for a Ceph whose monitors or OSDs run on keepone's nodes. Ceph then recovers sooner after the loss of a node. "+
+		"They affect all of Ceph's clients. Delete those that you do not want.")
+	for _, setting := range s.Settings {
+		b.WriteString("\n")
+		comment(b, "", fmt.Sprintf("%s: %s instead of %s.", setting.Name, setting.Text(setting.Value), setting.Text(setting.Default())))
+		comment(b, "  Benefit: ", setting.Benefit)
+		comment(b, "  Risk: ", setting.Risk)
+		b.WriteString(setting.Command() + "\n")
+	}
 }
 
 // user writes the commands that create the user. They set the caps in a separate command, because `ceph auth

@@ -11,9 +11,10 @@ import (
 // TestGolden compares the scripts with the files in testdata. GOLDEN=write writes these again.
 func TestGolden(t *testing.T) {
 	for name, script := range map[string]Script{
-		"ceph-setup.sh": {User: "keepone", Uses: []ceph.Use{{Pool: "rbd"}, {Pool: "data"}}, Settings: ceph.DefaultSettings()},
+		"ceph-setup.sh": {User: "keepone", Uses: []ceph.Use{{Pool: "rbd"}, {Pool: "data"}}, Tune: true, Settings: ceph.DefaultSettings()},
 		"ceph-setup-unknown.sh": {
-			User: "keepone", Uses: []ceph.Use{{Pool: "rbd", Namespace: "cloud"}}, Unknown: "Ceph was not queried", Settings: ceph.DefaultSettings(), Elsewhere: true,
+			User: "keepone", Uses: []ceph.Use{{Pool: "rbd", Namespace: "cloud"}}, Unknown: "Ceph was not queried", Settings: ceph.DefaultSettings(),
+			Pools: []string{"rbd"},
 		},
 	} {
 		path, got := filepath.Join("testdata", name), script.Text()

@@ -3,6 +3,32 @@
 # and again when the pools change.
 set -e
 
+# Creates each missing pool with the CRUSH rule and the copies of the pool for
+# images that has the most copies, or else with Ceph's defaults. Existing pools
+# are not changed.
+create_pool() {
+  pools=$(ceph osd pool ls)
+  if printf '%s\n' "$pools" | grep -qxF -- "$1"; then return; fi
+  pools=$(ceph osd pool ls detail)
+  set -- "$1" $(printf '%s\n' "$pools" | tr -d "'" | awk '
+    $4 == "replicated" && / application [^ ]*rbd/ && $6 > size {
+      model = $3; size = $6; min_size = $8
+    }
+    END {
+      half = size - int(size / 2)
+      if (size) print model, size, (min_size > half ? min_size : half)
+    }')
+  if [ $# = 1 ]; then
+    ceph osd pool create "$1"
+  else
+    rule=$(ceph osd pool get "$2" crush_rule)
+    ceph osd pool create "$1" --rule "${rule#crush_rule: }" --size "$3"
+    ceph osd pool set "$1" min_size "$4"
+  fi
+  rbd pool init "$1"
+}
+create_pool 'rbd'
+
 # The user client.keepone. It keeps its key, and these caps replace its current
 # ones. They permit it to:
 # - use images, and put a lost node's client on the blocklist
@@ -24,36 +50,3 @@ ceph auth caps client.keepone \
   mgr 'allow r'
 mv /etc/ceph/ceph.client.keepone.keyring.new /etc/ceph/ceph.client.keepone.keyring
 # Copy this file to the same place on every node.
-
-# Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes.
-# Ceph then recovers sooner after the loss of a node. Remove the # before those
-# that you want.
-
-# paxos_propose_interval: 0.25 s instead of 1 s.
-#   Benefit: Ceph's maps can change four times a second. A failover needs
-#            several changes, one after the other.
-#   Risk: While many OSDs start or fail, the monitors write more maps. Their
-#         disks should be SSDs.
-# ceph config set mon paxos_propose_interval 0.25
-
-# mon_election_timeout: 2 s instead of 5 s.
-#   Benefit: Without the monitor of a lost node, the others elect a leader in
-#            2 s. This matters if keepone can't prove that the node is off, for
-#            example because its BMC lost power too.
-#   Risk: If messages between monitors take longer than 2 s, elections are
-#         repeated.
-# ceph config set mon mon_election_timeout 2
-
-# mon_lease: 2 s instead of 5 s.
-#   Benefit: Monitors notice a lost monitor after 4 s instead of 10 s. This
-#            matters in the same case.
-#   Risk: A monitor that pauses for more than 4 s, for example because its disk
-#         is slow, causes an election. Ceph's maps can't change meanwhile.
-# ceph config set mon mon_lease 2
-
-# osd_heartbeat_grace: 10 s instead of 20 s.
-#   Benefit: Ceph notices lost OSDs after 10 s instead of 20 s. This matters in
-#            the same case.
-#   Risk: An OSD that pauses for more than 10 s, for example under heavy load,
-#         is marked down and has to recover.
-# ceph config set global osd_heartbeat_grace 10

@@ -23,9 +23,9 @@ ceph auth caps client.keepone \
 mv /etc/ceph/ceph.client.keepone.keyring.new /etc/ceph/ceph.client.keepone.keyring
 # Copy this file to the same place on every node.
 
-# Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes.
-# Ceph then recovers sooner after the loss of a node. Delete those that you do
-# not want.
+# Settings for a Ceph whose monitors or OSDs run on keepone's nodes. Ceph then
+# recovers sooner after the loss of a node. They affect all of Ceph's clients.
+# Delete those that you do not want.
 
 # paxos_propose_interval: 0.25 s instead of 1 s.
 #   Benefit: Ceph's maps can change four times a second. A failover needs
