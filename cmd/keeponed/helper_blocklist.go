@@ -142,7 +142,7 @@ func (c *controller) handle(r worker.Request, answer *worker.Response) (err erro
 	defer cancel()
 	switch {
 	case r.Inspect != nil:
-		answer.Image, err = c.conn.Inspect(r.Inspect.Volume)
+		answer.Image, err = c.inspect(ctx, *r.Inspect)
 	case r.Check != nil:
 		if answer.Checked, err = c.conn.Check(r.Check.Volume); err == nil {
 			_ = c.conn.RememberMonitors() // each check repeats it, and no failover waits for one
@@ -163,6 +163,15 @@ func (c *controller) handle(r worker.Request, answer *worker.Response) (err erro
 		err = errors.New("the request is empty")
 	}
 	return err
+}
+
+func (c *controller) inspect(ctx context.Context, request worker.Inspect) (*worker.Image, error) {
+	if request.AsNewClient {
+		if err := c.conn.Barrier(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return c.conn.Inspect(request.Volume)
 }
 
 func (c *controller) cutOff(ctx context.Context, order worker.CutOff) (*worker.CutOffDid, error) {

@@ -14,8 +14,8 @@ import (
 const (
 	// refreshEvery is the pause between two checks. It is well below the 45 s after which timeouts of a probe restart a service.
 	refreshEvery = 5 * time.Second
-	// refreshFor is how long the checks continue after a stall. A stall can seem to be over, because a client with the old map
-	// still gets responses from the OSDs. The monitors need about 15 s after the network's return to mark them.
+	// refreshFor is how long the checks continue after a stall. A stall can pause, because the monitors mark the OSDs
+	// about 15 s after the network's return.
 	refreshFor = 2 * time.Minute
 )
 

@@ -38,6 +38,9 @@ type Response struct {
 // Inspect opens an image read-only and reports its state.
 type Inspect struct {
 	Volume core.VolumeSpec
+	// AsNewClient makes the helper get the newest OSD map from the monitors first, as a start does. Ceph does not send
+	// it to an open connection, which still gets responses from OSDs that are marked down, and without any monitor.
+	AsNewClient bool `json:",omitempty"`
 }
 
 // Check tests what a start needs, on a new connection: permissions to the image's pools and to Ceph's blocklist,

@@ -200,7 +200,7 @@ func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeNa
 		if g := state.Services[svc.Name].Grant; node == nil || g == nil || g.Node != name {
 			continue
 		}
-		image, err := c.inspect(ctx, svc.Volume)
+		image, err := c.inspect(ctx, worker.Inspect{Volume: svc.Volume}) // a watcher is a sign of life also without the monitors
 		if err != nil {
 			continue
 		}
@@ -215,10 +215,10 @@ func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeNa
 }
 
 // inspect opens an image read-only.
-func (c *Ceph) inspect(ctx context.Context, volume core.VolumeSpec) (worker.Image, error) {
+func (c *Ceph) inspect(ctx context.Context, request worker.Inspect) (worker.Image, error) {
 	var answer worker.Response
 	err := c.inspections.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
-		answer, err = c.inspector.Do(ctx, worker.Request{Limit: limit, Inspect: &worker.Inspect{Volume: volume}})
+		answer, err = c.inspector.Do(ctx, worker.Request{Limit: limit, Inspect: &request})
 		return err
 	})
 	if err != nil {

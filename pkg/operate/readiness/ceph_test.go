@@ -47,7 +47,7 @@ func TestSlowCeph(t *testing.T) {
 		if got := c.Timeout(); got != worker.CephTimeout {
 			t.Errorf("before a measurement: %v", got)
 		}
-		if _, err := c.inspect(t.Context(), core.VolumeSpec{}); err != nil || c.Timeout() <= worker.CephTimeout || c.Timeout() > 2*worker.CephTimeout {
+		if _, err := c.inspect(t.Context(), worker.Inspect{}); err != nil || c.Timeout() <= worker.CephTimeout || c.Timeout() > 2*worker.CephTimeout {
 			t.Errorf("after a slow inspection: %v, %v", c.Timeout(), err)
 		}
 	})

@@ -148,7 +148,7 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	svc.Volume.Mapper = mapper.Name // some checks depend on the client
 	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
-	image, err := s.ceph.inspect(ctx, svc.Volume)
+	image, err := s.ceph.inspect(ctx, worker.Inspect{Volume: svc.Volume, AsNewClient: true})
 	s.recordInspection(svc, err, clock.Now(ctx))
 	if err != nil {
 		return core.Ready{Reason: withKeyProblem(err, kernelErr)}
