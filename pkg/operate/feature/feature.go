@@ -95,6 +95,8 @@ type Offers struct {
 	BeforeStart []func(*worker.Plan)
 	// PlannedWork lists functions that report whether a feature has taken machines out of use on purpose.
 	PlannedWork []func(*core.State) bool
+	// OnBattery returns the names of the UPSes that run on their batteries.
+	OnBattery func(*core.State) []string
 	// Inspector is set by the feature that knows the software in the containers.
 	Inspector Inspector
 	Manager   Manager

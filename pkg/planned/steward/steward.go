@@ -82,6 +82,7 @@ func Register(d *feature.Daemon) {
 	d.Own, d.Loops = append(d.Own, s.AddOwn), append(d.Loops, s.Wake)
 	d.WhenCurrent(s.Loops()...)
 	d.PlannedWork = append(d.PlannedWork, planned.IsActive)
+	d.OnBattery = planned.UPSesOnBattery
 	upscheck.Register(d)
 }
 
