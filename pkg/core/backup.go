@@ -15,6 +15,8 @@ type BackupPlace struct {
 	Environment  string `json:",omitempty"` // for restic: lines NAME=VALUE, such as the keys of a store
 	CephConf     string `json:",omitempty"` // of another Ceph cluster that has the image; empty: that of the service
 	CephUser     string `json:",omitempty"` // without "client."; empty: keepone's
+	// Key decrypts a directory: one age identity per line. Only requests contain it, never the cluster document.
+	Key string `json:",omitempty"`
 }
 
 // Image returns POOL/IMAGE if the backups are kept in an image.
@@ -78,6 +80,8 @@ func (p BackupPlace) Check() error {
 		return errors.New("only rbd:POOL/IMAGE takes a Ceph configuration and user")
 	case !isRestic && (p.PasswordFile != "" || p.Environment != ""):
 		return errors.New("only restic:REPOSITORY takes a password file and an environment")
+	case !p.IsDirectory() && p.Key != "":
+		return errors.New("only a directory takes a key file")
 	}
 	return nil
 }
@@ -95,7 +99,15 @@ type BackupSpec struct {
 	Start     time.Duration // after midnight UTC, of one backup of the day
 	FullAfter int           // number of incremental backups after which the next one is full
 	Keep      int           // number of full backups that are kept, with the incremental ones after each
+	// Declined means that the operator wants no backups of the service. All other fields are then empty.
+	Declined bool `json:",omitempty"`
 }
+
+// clockTolerance is how far the clock of the node that has made a backup may be ahead.
+const clockTolerance = 10 * time.Minute
+
+// IsInFuture reports whether a backup's time is later than clocks that agree can explain. Its age is then unknown.
+func IsInFuture(made, now time.Time) bool { return made.Round(0).After(now.Add(clockTolerance)) }
 
 // Due reports whether a scheduled backup is due now, given the time of the last backup.
 func (b BackupSpec) Due(last, now time.Time) bool {
@@ -103,12 +115,12 @@ func (b BackupSpec) Due(last, now time.Time) bool {
 		return false
 	}
 	midnight := time.Unix(0, 0).Add(b.Start)
-	return last.Before(midnight.Add(now.Sub(midnight).Truncate(b.Every)))
+	return IsInFuture(last, now) || last.Before(midnight.Add(now.Sub(midnight).Truncate(b.Every)))
 }
 
-// Late reports whether the newest backup is so old that at least one was missed.
+// Late reports whether the newest backup is so old that at least one was missed, or may be.
 func (b BackupSpec) Late(last, now time.Time) bool {
-	return b.Every > 0 && now.Sub(last) > 2*b.Every
+	return b.Every > 0 && (now.Sub(last) > 2*b.Every || IsInFuture(last, now))
 }
 
 // The reasons of events about backups by schedule. State stores them, so the texts must not change.

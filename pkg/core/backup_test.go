@@ -65,6 +65,8 @@ func TestBackupDue(t *testing.T) {
 		{nightly, "2026-01-01 02:00:10", "2026-01-03 02:00:11", true, true},
 		{often, "2026-01-01 02:00:10", "2026-01-01 07:59:59", false, false},
 		{often, "2026-01-01 02:00:10", "2026-01-01 08:00:00", true, false},
+		{nightly, "2027-01-01 02:00:10", "2026-01-01 03:00:00", true, true},
+		{nightly, "2026-01-01 02:01:00", "2026-01-01 02:00:30", false, false},
 		{BackupSpec{}, "2026-01-01 02:00:10", "2027-01-01 08:00:00", false, false},
 	} {
 		if due, late := c.spec.Due(at(c.last), at(c.now)), c.spec.Late(at(c.last), at(c.now)); due != c.due || late != c.late {

@@ -259,6 +259,7 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"Start":     levelBackups,
 		"FullAfter": levelBackups,
 		"Keep":      levelBackups,
+		"Declined":  levelSafeDefaults,
 	},
 	reflect.TypeFor[BackupPlace](): {
 		"To":           levelBackups,
@@ -266,6 +267,7 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"CephConf":     levelBackups,
 		"CephUser":     levelBackups,
 		"Environment":  levelBackupSecrets,
+		"Key":          levelSafeDefaults,
 	},
 	reflect.TypeFor[GuestsSpec](): {
 		"ByHook":         levelGuests,
