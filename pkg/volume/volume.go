@@ -23,6 +23,8 @@ type Server struct {
 	// DrillRestore executes a restore drill on this node.
 	DrillRestore DrillRestore
 	Inspector    feature.Inspector
+	// OnBattery returns the names of the UPSes that run on their batteries. It may be nil.
+	OnBattery func(*core.State) []string
 
 	growing sync.Mutex // held while this node grows a volume
 }
@@ -36,6 +38,7 @@ func Register(d *feature.Daemon) {
 			return runInService(ctx, d.Containers, service, argv, out)
 		},
 	}
+	s.OnBattery = func(state *core.State) []string { return d.OnBattery(state) } // a later feature sets it
 	rehearsals.Snapshots = OwnSnapshots{s}
 	s.Handle()
 	use := &usage{runDir: d.File.RunDir, log: d.Log}
