@@ -76,6 +76,9 @@ type Power struct {
 	// LastFailed means that a step of the newest shutdown has timed out.
 	LastFailed bool `json:",omitempty"`
 
+	// Cycled lists the boots that have shut down, and after which the node's outlets were switched off and on.
+	Cycled map[core.NodeName]core.BootID `json:",omitempty"`
+
 	OutletsOff []string                  `json:",omitempty"` // UPSes that feed nothing
 	Ignored    map[string]IgnoredReading `json:",omitempty"` // by UPSName
 	// WithoutFSD lists the UPSes that were read without the flag FSD since the last shutdown. Only there does that flag
