@@ -29,10 +29,10 @@ type Check struct {
 
 const toleranceCheck = "loss of a machine"
 
-// ToleranceChecks returns the verdict of a status as lines of `keepone doctor`.
+// ToleranceChecks returns the verdict of a status as lines of `keepone doctor`. An unknown verdict fails the check.
 func ToleranceChecks(t Tolerance) []op.Check {
 	if t.Answer != ToleranceNo {
-		return []op.Check{{What: toleranceCheck, OK: true, Note: t.Answer == ToleranceUnknown, Text: t.Text()}}
+		return []op.Check{{What: toleranceCheck, OK: t.Answer == ToleranceYes, Text: t.Text(), Needs: op.NeedsOtherNode}}
 	}
 	var checks []op.Check
 	for _, gap := range t.Gaps {

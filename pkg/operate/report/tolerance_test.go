@@ -57,7 +57,11 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 				t.Errorf("got the problems %q, want %q", kinds, c.problem)
 			}
 			var doctor bytes.Buffer
-			if err := DoctorText(&doctor, NewDoctorReport(op.Doctor{Checks: ToleranceChecks(status.Tolerance)}), terminal.Style{}); err != nil {
+			examined := NewDoctorReport(op.Doctor{Checks: ToleranceChecks(status.Tolerance)})
+			if passes := examined.Bad == 0; passes != (c.want == ToleranceYes) {
+				t.Errorf("doctor counts %d failed checks", examined.Bad)
+			}
+			if err := DoctorText(&doctor, examined, terminal.Style{}); err != nil {
 				t.Fatal(err)
 			}
 			if isContent := strings.HasPrefix(doctor.String(), "Everything"); isContent != (c.want == ToleranceYes) {
