@@ -22,12 +22,12 @@ type RollStatus struct {
 	Done    int    `json:"done"`    // number of nodes
 	Left    int    `json:"left"`    // number of nodes after this one
 	Halted  string `json:"halted"`  // why it waits for an operator, or empty
-	Command string `json:"command"` // that runs as root on each node, quoted for a shell. Empty: none
+	Command string `json:"command"` // that runs as root on each node, quoted for a shell, with "(hidden)" for its arguments. Empty: none
 }
 
 func newRollStatus(r Roll) *RollStatus {
 	return &RollStatus{
-		By: r.By, Node: string(r.Node), Step: string(r.Step), Done: len(r.Done), Left: len(r.Left), Halted: r.Halted, Command: r.CommandLine(),
+		By: r.By, Node: string(r.Node), Step: string(r.Step), Done: len(r.Done), Left: len(r.Left), Halted: r.Halted, Command: r.Public().CommandLine(),
 	}
 }
 
@@ -103,7 +103,7 @@ type RollDetails struct {
 	State     RollState       `json:"state"`
 	Text      string          `json:"text"` // what happens now, why it has halted, or how it has ended
 	By        string          `json:"by"`
-	Command   string          `json:"command"`   // that runs as root on each node, quoted for a shell. Empty: none
+	Command   string          `json:"command"`   // that runs as root on each node, quoted for a shell. Only a dry run has its arguments. Empty: none
 	Argv      []string        `json:"argv"`      // the same as a list of strings
 	Upgrade   bool            `json:"upgrade"`   // the command is that of --upgrade
 	Reboot    bool            `json:"reboot"`    // each node reboots, also if the command does not require it
@@ -139,6 +139,9 @@ const (
 func NewRollReport(r Roll) RollReport {
 	if r.Node == "" {
 		return RollReport{Schema: report.Schema}
+	}
+	if r.State() != RollPlanned { // only its operator gets a plan
+		r.StartRoll = r.Public()
 	}
 	details := &RollDetails{
 		State: r.State(), By: r.By, Command: r.CommandLine(), Argv: append([]string{}, r.Command...), Upgrade: r.IsUpgrade(), Reboot: r.Reboot,
@@ -201,7 +204,7 @@ func RollText(w io.Writer, r Roll, style terminal.Style) error {
 	p.Table(t)
 	p.Line("\nStarted by %s.", r.By)
 	if r.Active() {
-		printCommand(&p, r.StartRoll)
+		printCommand(&p, r.Public())
 	} else if r.State() == RollStopped {
 		p.Wrap("", "", "On each node: "+r.What()+".", 0)
 	}

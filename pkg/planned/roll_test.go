@@ -31,7 +31,7 @@ func TestOnlyTheRealUpgradeIsCalledSo(t *testing.T) {
 		t.Error(got)
 	}
 	ask.Command[2] += "reboot"
-	if got := ask.What(); !strings.HasPrefix(got, "`sh -c ") {
+	if got := ask.What(); got != "`sh (hidden)` and reboot" {
 		t.Error(got)
 	}
 }
@@ -162,7 +162,7 @@ func rollIn(state RollState) Roll {
 
 func TestRollText(t *testing.T) {
 	const command = `The roll runs this command as root on each node:
-  sh -c 'a; b'
+  sh (hidden)
 A node reboots if it then has a new kernel or /run/reboot-required.
 `
 	for state, want := range map[RollState]string{
@@ -198,7 +198,7 @@ n3    stopped at the step reboot  -
 n1    pending                     -
 
 Started by root on n1.
-On each node: ` + "`sh -c 'a; b'`.\n",
+On each node: ` + "`sh (hidden)`.\n",
 		RollComplete: `
 It is complete.
 
@@ -233,7 +233,7 @@ func TestRollReport(t *testing.T) {
 	}
 	wantOutput(t, "none", encoded(Roll{}), `{"schema":1,"roll":null}`)
 	wantOutput(t, "running", encoded(rollIn(RollRunning)), `{"schema":1,"roll":{"state":"running","text":"node 2 of 3: n3 is rebooting: the node is not back",`+
-		`"by":"root on n1","command":"sh -c 'a; b'","argv":["sh","-c","a; b"],"upgrade":false,"reboot":false,"unmovable":"refuse","nodes":[`+
+		`"by":"root on n1","command":"sh (hidden)","argv":["sh","(hidden)"],"upgrade":false,"reboot":false,"unmovable":"refuse","nodes":[`+
 		`{"name":"n2","state":"done","step":"","rebooted":true,"seconds":{"reboot":95}},`+
 		`{"name":"n3","state":"current","step":"reboot","rebooted":false,"seconds":{}},`+
 		`{"name":"n1","state":"pending","step":"","rebooted":false,"seconds":{}}],"stoppedVMs":[7,9]}}`)
@@ -246,8 +246,8 @@ func TestStatusShowsTheRoll(t *testing.T) {
 	for state, want := range map[RollState]string{
 		RollPlanned:  "",
 		RollComplete: "",
-		RollRunning:  "a roll of root is at node 2 of 3: n3 is rebooting: the node is not back. The roll's task on each node: `sh -c 'a; b'`",
-		RollHalted:   "the roll has halted at n3: a cause. It starts the VMs 7 and 9 again after a resume or a stop. The roll's task on each node: `sh -c 'a; b'`",
+		RollRunning:  "a roll of root is at node 2 of 3: n3 is rebooting: the node is not back. The roll's task on each node: `sh (hidden)`",
+		RollHalted:   "the roll has halted at n3: a cause. It starts the VMs 7 and 9 again after a resume or a stop. The roll's task on each node: `sh (hidden)`",
 		RollStopping: "the roll is being stopped: n3 is rebooting: the node is not back",
 	} {
 		row, err := json.Marshal(rollIn(state))
@@ -265,7 +265,7 @@ func TestStatusShowsTheRoll(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: %q", state, got)
 		}
-		if field := RollOf.Of(status.Extra); (field != nil) != (want != "") || (field != nil && field.Command != "sh -c 'a; b'") {
+		if field := RollOf.Of(status.Extra); (field != nil) != (want != "") || (field != nil && field.Command != "sh (hidden)") {
 			t.Errorf("%s: %+v", state, field)
 		}
 	}

@@ -18,17 +18,28 @@ import (
 func (r StartRoll) CommandLine() string {
 	var words []string
 	for _, word := range r.Command {
-		words = append(words, shell.QuoteVisibly(word))
+		if word != shell.Hidden {
+			word = shell.QuoteVisibly(word)
+		}
+		words = append(words, word)
 	}
 	return strings.Join(words, " ")
 }
 
-// What returns what the roll does on each node.
+// Public returns the request as others than its operator may see it: without the arguments of the operator's command.
+func (r StartRoll) Public() StartRoll {
+	if !r.IsUpgrade() {
+		r.Command = shell.HideArguments(r.Command)
+	}
+	return r
+}
+
+// What returns what the roll does on each node. It names only the program of a command.
 func (r StartRoll) What() string {
 	if len(r.Command) == 0 {
 		return "reboot"
 	}
-	what := "`" + r.CommandLine() + "`"
+	what := "`" + r.Public().CommandLine() + "`"
 	if r.IsUpgrade() {
 		what = "package upgrade"
 	}

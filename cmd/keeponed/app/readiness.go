@@ -20,7 +20,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // checks holds the parts of pkg/operate/readiness. Operators with read access may request checks that put load on
@@ -35,7 +34,8 @@ type checks struct {
 	outlook     *readiness.OutlookWatch
 	checker     readiness.Checker
 	survey      func(context.Context) op.Ceph
-	startFailed chan struct{} // 1: check storage now
+	public      func(core.State) core.State // removes the secrets
+	startFailed chan struct{}               // 1: check storage now
 
 	findings    shared[core.NodeName, readiness.Findings] // by this node's name, like the next three
 	doctors     shared[core.NodeName, op.Doctor]
@@ -49,6 +49,7 @@ func newChecks(a *App) *checks {
 	c := &checks{startFailed: make(chan struct{}, 1), ceph: readiness.NewCeph(func() readiness.Connection {
 		return storageHelper{worker.NewControl(a.helpers, a.ceph()), a}
 	})}
+	c.public = func(state core.State) core.State { return a.requests.Public(state) }
 	state := func() core.State { return a.replica.State() }
 	report := func() { wake(a.reportNow) }
 	call := func(ctx context.Context, member core.NodeName, method string, in, out any) error {
@@ -145,7 +146,7 @@ func (c *checks) opFenceCheck(ctx context.Context, _ api.Caller, _ json.RawMessa
 	defer stop()
 	return c.fenceChecks.do(ctx, c.checker.Self, func(ctx context.Context) op.FenceCheck {
 		check := c.checker.FenceCheck(ctx)
-		check.Look.State = requests.WithoutSecrets(check.Look.State)
+		check.Look.State = c.public(check.Look.State)
 		return check
 	})
 }

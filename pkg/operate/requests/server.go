@@ -76,6 +76,8 @@ type Server struct {
 	RemovalChecks []func(context.Context, Caller, core.NodeName) error
 	// DocumentChecks may refuse a new cluster document. Its new secrets are not sealed yet.
 	DocumentChecks []func(context.Context, core.Spec) error
+	// HideInRows remove secrets from the rows of a copy of State, before a caller gets it.
+	HideInRows []func(*core.State)
 
 	added map[string]method // by features
 	works map[string]holderWork

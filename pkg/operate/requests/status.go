@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -26,7 +27,7 @@ func (s *Server) snapshot(ctx context.Context, _ Caller, _ json.RawMessage, _ fu
 	facts := s.Facts(ctx)
 	state := s.AwaitState(ctx, facts.StateTime)
 	s.AddLocal(ctx, &facts, state.Spec)
-	return op.Snapshot{State: WithoutSecrets(state), Facts: facts}, nil
+	return op.Snapshot{State: s.Public(state), Facts: facts}, nil
 }
 
 // awaitLeader waits until a leader is known, until leaderTimeout after the start of this daemon.
@@ -54,7 +55,16 @@ func (s *Server) AwaitState(ctx context.Context, facts core.Time) core.State {
 	}
 }
 
-// WithoutSecrets returns a copy of State that all callers with read access may see.
+// Public returns a copy of State that all callers with read access may see.
+func (s *Server) Public(state core.State) core.State {
+	state = WithoutSecrets(state) // it copies the tables
+	for _, hide := range s.HideInRows {
+		hide(&state)
+	}
+	return state
+}
+
+// WithoutSecrets returns a copy of State without secret rows, and without the secrets of the cluster document.
 func WithoutSecrets(state core.State) core.State {
 	state = state.WithoutSecretRows()
 	state.Document.Text = ""
@@ -86,6 +96,7 @@ func WithoutSecrets(state core.State) core.State {
 		probes := slices.Clone(service.Probes)
 		for j := range probes {
 			probes[j].Password = ""
+			probes[j].Command = shell.HideArguments(probes[j].Command)
 		}
 		state.Spec.Services[i].Probes = probes
 		state.Spec.Services[i].Backup.Place.To = service.Backup.Place.String()

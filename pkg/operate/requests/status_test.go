@@ -15,7 +15,9 @@ func TestWithoutSecrets(t *testing.T) {
 	state := core.State{Spec: core.Spec{
 		Nodes: []core.NodeSpec{{Name: "a", BMC: &core.BMCSpec{User: "admin", Password: "sealed:bmc"}}, {Name: "w"}},
 		Services: []core.ServiceSpec{{
-			Name: "one", Probes: []core.ProbeSpec{{Kind: "tcp"}, {Kind: "raftstatus", User: "oneadmin", Password: "sealed:probe"}},
+			Name: "one", Probes: []core.ProbeSpec{
+				{Kind: "exec", Command: []string{"check", "sealed:argument"}}, {Kind: "raftstatus", User: "oneadmin", Password: "sealed:probe"},
+			},
 		}},
 	}, Document: core.Document{Text: "sealed:text"}, Tokens: map[string]core.Token{"x": {Hash: "sealed:hash"}}}
 	text, err := json.Marshal(WithoutSecrets(state))

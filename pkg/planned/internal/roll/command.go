@@ -57,7 +57,7 @@ echo $? >"$code.new"; mv "$code.new" "$code"`
 func (m Runner) Run(ctx context.Context, name string, command []string, timeout time.Duration) *planned.Result {
 	codeFile := filepath.Join(m.runs, name)
 	if code, err := os.ReadFile(codeFile); err == nil {
-		return m.result(strings.TrimSpace(string(code)), timeout)
+		return m.result(strings.TrimSpace(string(code)), command, timeout)
 	}
 	if _, err := os.Stat(codeFile + ".begun"); err == nil {
 		return nil
@@ -111,13 +111,13 @@ func (m Runner) start(ctx context.Context, codeFile string, command []string, ti
 	return nil
 }
 
-func (m Runner) result(code string, timeout time.Duration) *planned.Result {
+func (m Runner) result(code string, command []string, timeout time.Duration) *planned.Result {
 	const timedOut = "124"
 	if code == timedOut {
 		return &planned.Result{Failure: fmt.Sprintf("the command timed out after %s. Its output is in %s on that node", timeout, m.log)}
 	}
 	if code != "0" {
-		return &planned.Result{Failure: fmt.Sprintf("the command has exited with %.10s%s. Its output is in %s on that node", code, lastLine(m.log), m.log)}
+		return &planned.Result{Failure: fmt.Sprintf("the command has exited with %.10s%s. Its output is in %s on that node", code, lastLine(m.log, command), m.log)}
 	}
 	if _, err := os.Stat(m.rebootMark); err == nil {
 		return &planned.Result{RebootRequired: true}
@@ -129,17 +129,22 @@ func (m Runner) result(code string, timeout time.Duration) *planned.Result {
 	return &planned.Result{RebootRequired: hasNewKernel(m.bootDir, booted)}
 }
 
-// lastLine returns the last line of a file after a colon, or "".
-func lastLine(path string) string {
-	const most = 200
+// lastLine returns the last line of a command's output after a colon, or "". The status shows it, so it lacks the
+// command's arguments.
+func lastLine(path string, command []string) string {
+	const (
+		shown = 200
+		read  = shown + maxCommand // an argument that reaches into the shown part is read completely
+	)
 	f, err := os.Open(path)
 	if err != nil {
 		return ""
 	}
 	defer func() { _ = f.Close() }()
-	_, _ = f.Seek(-most, io.SeekEnd) // it fails for a shorter file, which is then read from its start
-	tail, _ := io.ReadAll(io.LimitReader(f, most))
-	text := strings.TrimSpace(strings.ToValidUTF8(string(tail), "?"))
+	_, _ = f.Seek(-read, io.SeekEnd) // it fails for a shorter file, which is then read from its start
+	tail, _ := io.ReadAll(io.LimitReader(f, read))
+	text := shell.HideIn(string(tail), command)
+	text = strings.TrimSpace(strings.ToValidUTF8(text[max(len(text)-shown, 0):], "?"))
 	if text == "" {
 		return ""
 	}

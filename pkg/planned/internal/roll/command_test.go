@@ -43,6 +43,14 @@ func TestACommandRunsOnce(t *testing.T) {
 	}
 }
 
+func TestFailureLacksTheArgumentsThatTheCommandRepeats(t *testing.T) {
+	password := strings.Repeat("Passw0rd", 40) // it is longer than the line that is shown
+	result := runToEnd(t, testRunner(t), "a", time.Minute, "sh", "-c", `echo "unknown option $0"; exit 2`, "-p"+password)
+	if !strings.Contains(result.Failure, "exited with 2: unknown option (hidden). Its output") {
+		t.Error(result.Failure)
+	}
+}
+
 func TestCommandIsRunningUntilItExits(t *testing.T) {
 	m := testRunner(t)
 	command := []string{"sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, m.rebootMark}

@@ -46,6 +46,7 @@ func (c *Controller) Handle() {
 	requests.Handle(c.Server, planned.MethodRoll, api.AccessChange, c.startRoll)
 	requests.Handle(c.Server, planned.MethodResumeRoll, api.AccessChange, c.resumeRoll)
 	requests.Handle(c.Server, planned.MethodStopRoll, api.AccessChange, c.stopRoll)
+	c.HideInRows = append(c.HideInRows, hideArguments)
 }
 
 // Loops returns the loops that run once State is current.

@@ -2,6 +2,7 @@ package roll
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -66,14 +67,23 @@ func TestChangesWhileARollIsPlanned(t *testing.T) {
 	}
 }
 
-func TestHistoryHasTheWholeCommand(t *testing.T) {
+func TestOnlyTheNodesGetTheArgumentsOfTheCommand(t *testing.T) {
 	inWorld(t, "quoted", func(w *world) {
 		ask := update
-		ask.Command = []string{"sh", "-c", strings.Repeat("true; ", 250) + "echo it's done"}
+		ask.Command = []string{"sh", "-c", "login -pPassw0rd"}
 		w.start(ask)
 		w.ends("complete")
-		w.wantText(w.Events[0], ask.CommandLine())
-		w.wantText(w.Events[3], ask.CommandLine())
+		w.wantText(w.Events[0], "`sh (hidden)`")
+		w.wantText(w.Events[3], "`sh (hidden)`")
+		state := w.State()
+		c := w.on(w.roll().Node)
+		c.Handle()
+		if public := fmt.Sprint(c.Public(state)); strings.Contains(public, "Passw0rd") {
+			w.t.Errorf("a reader gets %s", public)
+		}
+		if stored := planned.CurrentRoll(&state).Command; !slices.Equal(stored, ask.Command) {
+			w.t.Errorf("the nodes run %q", stored)
+		}
 	})
 	inWorld(t, "longest", func(w *world) {
 		ask := update

@@ -69,3 +69,17 @@ func whatText(r planned.Roll) string {
 	const rest = 400
 	return core.Truncate(r.What(), core.MaxText-rest)
 }
+
+// hideArguments removes the arguments of the roll's command from a copy of State.
+func hideArguments(state *core.State) {
+	rows := state.Tables[planned.RollTable.Name]
+	row, has := rows[planned.Key]
+	if !has {
+		return
+	}
+	fields := fieldsOf(row.Value)
+	fields["Command"], _ = json.Marshal(planned.CurrentRoll(state).Public().Command) // strings can be encoded
+	value, _ := json.Marshal(fields)                                                 // each field is JSON
+	row.Value = string(value)
+	rows[planned.Key] = row
+}
