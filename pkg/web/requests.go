@@ -31,10 +31,11 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 		return s.startNotice(), nil
 	}
 	s.AwaitCurrent(ctx) // State may lack this token, or its revocation
-	user, err := s.webUser(ask.Token)
+	who, err := s.visitorOf(ask.Token)
 	if err != nil {
 		return nil, err
 	}
+	user := who.user()
 	c := requests.Caller{Name: user.Name + " (web page)", Access: api.AccessRead}
 	serve := func(ctx context.Context, c requests.Caller, body json.RawMessage, send func(any) error) (any, error) {
 		return s.Serve(ctx, c, ask.Method, body, send)
@@ -44,6 +45,13 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 	switch ask.Method {
 	case MethodUser:
 		return user, nil
+	case MethodLogIn:
+		needs, handle = RoleView, requests.Typed(func(ctx context.Context, _ requests.Caller, login LogIn, _ func(any) error) (LoggedIn, error) {
+			return s.logIn(ctx, who, login), nil
+		})
+	case MethodLogOut:
+		s.logOut(ctx, who)
+		return struct{}{}, nil
 	case op.MethodSnapshot, volume.MethodListSnapshots, volume.MethodListBackups:
 		needs, handle = RoleView, serve
 	case op.MethodCeph:

@@ -30,7 +30,7 @@ const never Role = "never"
 
 // webMethods says for each method who may use it on the web page. A new one must be added here.
 var webMethods = map[string]Role{
-	op.MethodSnapshot: RoleView, op.MethodCeph: RoleView, MethodUser: RoleView, MethodCephHealth: RoleView,
+	op.MethodSnapshot: RoleView, op.MethodCeph: RoleView, MethodUser: RoleView, MethodCephHealth: RoleView, MethodLogIn: RoleView, MethodLogOut: RoleView,
 	volume.MethodListSnapshots: RoleView, volume.MethodListBackups: RoleView, opennebula.MethodProtection: RoleView,
 	op.MethodRequest: RoleOperate, op.MethodMute: RoleOperate, op.MethodPowerOn: RoleOperate, volume.MethodDrillRestore: RoleOperate,
 

@@ -44,6 +44,17 @@ type storedToken struct {
 
 func expires(row table.Row[storedToken]) core.Time { return row.At.Add(row.Value.For) }
 
+// key identifies a token in other tables. Its name does not, because a new token may get the same.
+func (t storedToken) key() string { return hashWebToken("key " + t.Hash)[:32] }
+
+func tokenKeys(s *core.State) map[string]bool {
+	keys := map[string]bool{}
+	for _, token := range tokenTable.All(s) {
+		keys[token.Value.key()] = true
+	}
+	return keys
+}
+
 // AddToken is a request for a new token for the web page.
 type AddToken struct {
 	Name string // of the person or display
@@ -79,17 +90,10 @@ type CA struct {
 	PEM string
 }
 
-// User is the owner of a token.
-type User struct {
-	Name string
-	Role Role
-	Pass string `json:",omitempty"` // see passOf
-}
-
 // webTokenPrefix makes a token recognisable, for example if it was pasted into a public place.
 const webTokenPrefix = "keepone_web_"
 
-// maxWebTokens is the maximum number of rows in a table.
+// maxWebTokens is the maximum number of tokens that have not expired.
 const maxWebTokens = 256
 
 // maxWebTokenLife is the maximum lifetime of a token for the web page.
@@ -113,17 +117,18 @@ func (s *Server) addWebToken(ctx context.Context, c requests.Caller, ask AddToke
 		return TokenMade{}, api.Refuse("a token must expire, after 10 years at most: --for 90d")
 	}
 	token := webTokenPrefix + rand.Text() // 130 random bits
-	err := s.CommitChange(ctx, addToken(ask.Name, storedToken{Hash: hashWebToken(token), Role: ask.Role, For: ask.For}, c.Name+" on "+string(s.Node)))
+	err := s.CommitChange(ctx, addToken(ask.Name, storedToken{Hash: hashWebToken(token), Role: ask.Role, For: ask.For}, c.Name+" on "+string(s.Node), s.Cluster.Now()))
 	if err != nil {
 		return TokenMade{}, err
 	}
 	return TokenMade{Token: token}, nil
 }
 
-// addToken returns the change that stores a new token.
-func addToken(name string, token storedToken, by string) table.Change {
+// addToken returns the change that stores a new token. It replaces an expired token with that name.
+func addToken(name string, token storedToken, by string, now core.Time) table.Change {
 	return func(s *core.State) (core.Command, error) {
 		tokens := tokenTable.All(s)
+		maps.DeleteFunc(tokens, func(_ string, row table.Row[storedToken]) bool { return now >= expires(row) })
 		switch _, had := tokens[name]; {
 		case !s.HasTables(): // older members know only this command
 			return core.AddWebToken{Name: name, Hash: token.Hash, Role: string(token.Role), For: token.For, By: by}, nil
@@ -166,44 +171,6 @@ func (s *Server) listWebTokens(context.Context, requests.Caller, struct{}, func(
 		list.Tokens = append(list.Tokens, Token{Name: name, Role: t.Value.Role, Created: t.Wall, Left: expires(t).Sub(now)})
 	}
 	return list, nil
-}
-
-// webUser returns the owner of a token. It compares hashes, so that its timing reveals nothing about a valid token.
-func (s *Server) webUser(token string) (User, error) {
-	state := s.Cluster.State()
-	if state.Spec.Cluster == "" {
-		return User{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " does not have the cluster's state yet, so it knows no tokens: try another node"}
-	}
-	user, valid := ownerOf(&state, token, s.Cluster.Now())
-	if !valid && !s.IsCurrent() {
-		return User{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " has just started without a leader, and may not know this token yet: try another node"}
-	}
-	if !valid {
-		return User{}, api.Refuse("this token is not valid: it is mistyped, expired or revoked. `keepone web token add` creates a new one")
-	}
-	return user, nil
-}
-
-// ownerOf returns the owner of a token or of a pass, if the token has not expired.
-func ownerOf(s *core.State, secret string, now core.Time) (User, bool) {
-	hash := hashWebToken(secret)
-	for name, token := range tokenTable.All(s) {
-		switch pass := passOf(token.Value); {
-		case now >= expires(token):
-		case token.Value.Hash == hash:
-			return User{Name: name, Role: token.Value.Role, Pass: pass}, true
-		case hashWebToken(pass) == hash:
-			return User{Name: name, Role: RoleView, Pass: pass}, true
-		}
-	}
-	return User{}, false
-}
-
-// passOf returns the pass that lets the owner of a token view the page of another node. A browser sends its cookie
-// only to the node that set it, so an open page takes the pass along when its node is lost. Scripts can read the
-// pass, so it never has the role operate. It expires with its token.
-func passOf(token storedToken) string {
-	return "keepone_pass_" + hashWebToken("pass " + token.Hash)[:32]
 }
 
 func hashWebToken(token string) string {

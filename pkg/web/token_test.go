@@ -30,11 +30,11 @@ func TestWebTokens(t *testing.T) {
 	if text := fmt.Sprintf("%+v", cluster.Has); strings.Contains(text, strings.TrimPrefix(ann, webTokenPrefix)) || !strings.Contains(text, "created by root on n1") {
 		t.Errorf("State: %s", text)
 	}
-	if user, err := s.webUser(ann); err != nil || user.Name != "ann" || user.Role != RoleOperate {
+	if user, err := s.visitorOf(ann); err != nil || user.name != "ann" || user.role != RoleOperate {
 		t.Errorf("%+v, %v", user, err)
 	}
 	for name, token := range map[string]string{"empty": "", "its hash": hashWebToken(ann), "shortened": ann[:len(ann)-1]} {
-		if _, err := s.webUser(token); err == nil {
+		if _, err := s.visitorOf(token); err == nil {
 			t.Errorf("%s: it is accepted", name)
 		}
 	}
@@ -51,7 +51,7 @@ func TestWebTokens(t *testing.T) {
 		}
 	}
 	cluster.At += core.Time(time.Hour)
-	if _, err := s.webUser(ann); err == nil {
+	if _, err := s.visitorOf(ann); err == nil {
 		t.Error("an expired token is accepted")
 	}
 	if list, err := s.listWebTokens(t.Context(), root, struct{}{}, nil); err != nil || len(list.Tokens) != 1 || list.Tokens[0].Left != 0 {
@@ -62,7 +62,7 @@ func TestWebTokens(t *testing.T) {
 	if err := errors.Join(err, revoked); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.webUser(bob); err == nil {
+	if _, err := s.visitorOf(bob); err == nil {
 		t.Error("a revoked token is accepted")
 	}
 	cluster.Has.Level = core.LevelOf(core.AddWebToken{}) - 1
@@ -106,7 +106,7 @@ func TestTokensSurviveUpgrade(t *testing.T) {
 				t.Helper()
 				list, _ := s.listWebTokens(t.Context(), root, struct{}{}, nil)
 				want := Token{Name: "ann", Role: RoleOperate, Created: time.Date(1999, 12, 31, 23, 0, 2, 0, time.UTC), Left: time.Hour - 8*time.Second}
-				if user, err := s.webUser("keepone_web_ANN"); err != nil || user.Name != "ann" || user.Role != RoleOperate || list.Tokens[0] != want {
+				if user, err := s.visitorOf("keepone_web_ANN"); err != nil || user.name != "ann" || user.role != RoleOperate || list.Tokens[0] != want {
 					t.Errorf("%+v, %v, %+v", user, err, list)
 				}
 				if seen := fmt.Sprintf("%+v", requests.WithoutSecrets(cluster.Has)); strings.Contains(seen, "Hash") {
@@ -124,7 +124,7 @@ func TestTokensSurviveUpgrade(t *testing.T) {
 				t.Fatal(err)
 			}
 			check()
-			if second(s.webUser(bob.Token)) == nil || second(s.webUser(eve.Token)) != nil || !cluster.Has.HasTables() {
+			if second(s.visitorOf(bob.Token)) == nil || second(s.visitorOf(eve.Token)) != nil || !cluster.Has.HasTables() {
 				t.Errorf("%s: %+v", overtaken, cluster.Has.Tables)
 			}
 			for _, reason := range []string{"web token eve (view) created by root on n1", "web token bob revoked by root on n1"} {
@@ -144,24 +144,4 @@ func TestTooManyTokens(t *testing.T) {
 			t.Fatalf("token %d: %v", i, err)
 		}
 	}
-}
-
-// TestPass: a pass only views, whatever its token may do, and ends with that token.
-func TestPass(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &Server{Server: &requests.Server{Node: "n1", Cluster: requeststest.NewUpgrading(t)}}
-		ann, err := s.webUser("keepone_web_ANN")
-		if err != nil || ann.Role != RoleOperate {
-			t.Fatal(ann, err)
-		}
-		if got, err := s.webUser(ann.Pass); err != nil || got != (User{"ann", RoleView, ann.Pass}) {
-			t.Errorf("%+v, %v", got, err)
-		}
-		if _, err := s.revokeWebToken(t.Context(), requests.Caller{Name: "root"}, RevokeToken{Name: "ann"}, nil); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := s.webUser(ann.Pass); err == nil {
-			t.Errorf("after its token was revoked: %+v", got)
-		}
-	})
 }

@@ -31,6 +31,8 @@ const (
 
 	// These are only a Request.Method.
 	MethodUser       = "web-user"        // → User
+	MethodLogIn      = "web-login"       // LogIn → LoggedIn
+	MethodLogOut     = "web-logout"      // → nothing
 	MethodCephHealth = "web-ceph-health" // → ceph.Health
 	// MethodStart needs no token, because a node that has booted without a quorum knows none.
 	MethodStart = "web-start" // → *planned.StartNotice
@@ -38,7 +40,7 @@ const (
 
 // Request is a request that the owner of a token makes on the web page.
 type Request struct {
-	Token  string
+	Token  string // a token, or the session that it was exchanged for
 	Method string
 	Body   json.RawMessage `json:",omitempty"`
 }
@@ -56,13 +58,15 @@ type Server struct {
 	// PowerOn powers a node on through its BMC. It returns true if the BMC has confirmed that.
 	PowerOn func(context.Context, core.NodeName) bool
 
-	drilling sync.Mutex // held during a drill
+	drilling  sync.Mutex // held during a drill
+	logouts   pendingLogouts
+	loggedOut chan struct{} // capacity 1: there is a logout to commit
 }
 
 // Register adds this feature to a daemon. It serves the page if the node file has an address for it.
 func Register(d *feature.Daemon) {
 	s := &Server{
-		Server: d.Requests, CA: d.Keys.WebCA, Ceph: d.Survey,
+		Server: d.Requests, CA: d.Keys.WebCA, Ceph: d.Survey, loggedOut: make(chan struct{}, 1),
 		PowerOn: func(ctx context.Context, node core.NodeName) bool {
 			power, err := d.Power.Do(ctx, op.Power{Node: node, On: true}, "a drill of the web page")
 			return err == nil && power.On
@@ -82,7 +86,11 @@ func Register(d *feature.Daemon) {
 		return own
 	}
 	s.handle()
-	d.WhenCurrent(func(ctx context.Context) { s.announce(ctx, pageAddress(d.File)) })
+	if err := s.logouts.load(filepath.Join(d.File.DataDir, logoutFile)); err != nil {
+		s.Log.Warn("logouts from the web page that were made without a quorum may be lost", "err", err)
+	}
+	d.Peers.Handle(peerLogOut, s.serveLogOut)
+	d.WhenCurrent(func(ctx context.Context) { s.announce(ctx, pageAddress(d.File)) }, s.keepTables)
 	if d.File.Web.Listen == "" {
 		return
 	}

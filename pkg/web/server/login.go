@@ -1,8 +1,10 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -20,8 +22,7 @@ import (
 const (
 	// cookieName begins with a prefix for which browsers require Secure, the path / and no domain.
 	cookieName = "__Host-keepone"
-	cookieLife = 30 * 24 * time.Hour // a token may expire earlier
-	maxToken   = 200                 // bytes
+	maxToken   = 200 // bytes
 	// userTimeout is the timeout for checking a token. After its start keeponed waits up to 8 s for the newest
 	// tokens.
 	userTimeout = 10 * time.Second
@@ -85,6 +86,15 @@ func (g *guests) refused(from netip.Prefix, token string) {
 	g.failed[from]++
 }
 
+// checkAgain makes the next request of each visitor wait for keeponed's check.
+func (g *guests) checkAgain() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for hash, k := range g.known {
+		g.known[hash] = known{user: k.user}
+	}
+}
+
 func (g *guests) accepted(token string, user web.User, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -142,13 +152,13 @@ func (s *Server) check(ctx context.Context, from netip.Prefix, token string) (we
 	return user, err
 }
 
-// visitor is the owner of a valid token.
+// visitor is the owner of a valid session.
 type visitor struct {
 	web.User
-	token string
+	token string // the value of the cookie
 }
 
-// visitorOf returns the owner of the token in the request's cookie.
+// visitorOf returns the owner of the session in the request's cookie.
 func (s *Server) visitorOf(r *http.Request) (visitor, error) {
 	cookie, err := r.Cookie(cookieName)
 	if err != nil || cookie.Value == "" {
@@ -158,9 +168,9 @@ func (s *Server) visitorOf(r *http.Request) (visitor, error) {
 	return visitor{user, cookie.Value}, err
 }
 
-func setCookie(w http.ResponseWriter, token string, life time.Duration) {
+func setCookie(w http.ResponseWriter, session string, life time.Duration) {
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName, Value: token, Path: "/", MaxAge: int(life.Seconds()), Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+		Name: cookieName, Value: session, Path: "/", MaxAge: int(life.Seconds()), Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode,
 	})
 }
 
@@ -175,32 +185,74 @@ func (s *Server) showLogin(w http.ResponseWriter, r *http.Request) {
 	s.write(w, http.StatusOK, func(w io.Writer) error { return page.LoginWithNotice(w, "", notice) })
 }
 
+// logIn accepts a token, or the pass from the page of another node.
 func (s *Server) logIn(w http.ResponseWriter, r *http.Request) {
-	token := strings.TrimSpace(r.PostFormValue("token"))
-	if pass := r.PostFormValue("pass"); pass != "" {
-		if _, err := s.visitorOf(r); err == nil { // its token may allow more
-			http.Redirect(w, r, "/", http.StatusSeeOther)
-			return
-		}
-		token = pass
+	secret := cmp.Or(r.PostFormValue("pass"), strings.TrimSpace(r.PostFormValue("token")))
+	_, err := s.check(r.Context(), addressOf(r), secret)
+	if err == nil {
+		_, err = s.beginSession(w, r, secret)
 	}
-	if _, err := s.check(r.Context(), addressOf(r), token); err != nil {
+	if err != nil {
 		s.refuseVisitor(w, r, err)
 		return
 	}
-	setCookie(w, token, cookieLife)
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// logOut makes the browser remove its cookie. All open pages of the token then reload, and those in this browser
-// show the login.
+// beginSession exchanges a token or a pass for a session, which becomes the browser's cookie.
+func (s *Server) beginSession(w http.ResponseWriter, r *http.Request, secret string) (visitor, error) {
+	var ask web.LogIn
+	if cookie, err := r.Cookie(cookieName); err == nil && len(cookie.Value) <= maxToken {
+		ask.Previous = cookie.Value
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), userTimeout)
+	defer cancel()
+	var made web.LoggedIn
+	err := s.daemon.Call(ctx, secret, web.MethodLogIn, ask, nil, &made)
+	if api.IsRefused(err) {
+		return visitor{}, notLoggedInError(sentence(err.Error()))
+	}
+	if err != nil {
+		return visitor{}, err
+	}
+	s.guests.accepted(made.Session, made.User, time.Now())
+	setCookie(w, made.Session, web.SessionLife)
+	return visitor{made.User, made.Session}, nil
+}
+
+// logOut ends the session on all nodes, and makes the browser remove its cookie. Open pages of the session then show
+// the login.
 func (s *Server) logOut(w http.ResponseWriter, r *http.Request) {
 	setCookie(w, "", -time.Second)
-	http.Redirect(w, r, "/login", http.StatusSeeOther)
-	_ = http.NewResponseController(w).Flush() // the cookie must be gone before another page sends it
-	if cookie, err := r.Cookie(cookieName); err == nil {
-		s.streams.send(cookie.Value, reload)
+	if err := s.endSession(r); err != nil {
+		s.log.Warn("a session of the web page was not ended", "err", err)
+		problem := fmt.Sprintf("You may still be logged in on the other nodes, because %s can't end your session now. "+
+			"Log out on the page of another node, or revoke your token with `keepone web token revoke NAME`.", s.node)
+		s.write(w, http.StatusServiceUnavailable, func(w io.Writer) error { return page.LoginWithNotice(w, problem, nil) })
+		return
 	}
+	http.Redirect(w, r, "/login", http.StatusSeeOther)
+}
+
+// endSession returns an error if the session in the request's cookie may still be valid.
+func (s *Server) endSession(r *http.Request) error {
+	cookie, err := r.Cookie(cookieName)
+	if err != nil || len(cookie.Value) > maxToken {
+		return nil //nolint:nilerr // there is no session
+	}
+	if s.guests.wait(addressOf(r), cookie.Value, time.Now()) > 0 {
+		return errors.New("too many failed logins")
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), userTimeout) // the visitor may close the page
+	defer cancel()
+	err = s.daemon.Call(ctx, cookie.Value, web.MethodLogOut, struct{}{}, nil, &struct{}{})
+	if api.IsRefused(err) { // it has ended already
+		s.guests.refused(addressOf(r), cookie.Value)
+		return nil
+	}
+	s.guests.checkAgain()
+	s.streams.send(cookie.Value, reload)
+	return err
 }
 
 // refuseVisitor shows the login page, with the reason.

@@ -142,6 +142,9 @@ func alive(w http.ResponseWriter, _ *http.Request) {
 // document serves the whole page.
 func (s *Server) document(w http.ResponseWriter, r *http.Request) {
 	who, err := s.visitorOf(r)
+	if err == nil && who.Pass == "" { // up to version 0.5.0, the cookie was the token itself
+		who, err = s.beginSession(w, r, who.token)
+	}
 	if err != nil {
 		s.refuseVisitor(w, r, err)
 		return

@@ -27,14 +27,16 @@ import (
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
 
-// fakeDaemon knows the tokens ann (operate) and bob (view).
+// fakeDaemon knows the tokens ann (operate) and bob (view). A session is its token, a dot and a number.
 type fakeDaemon struct {
-	mu      sync.Mutex
-	revoked bool // ann's token
-	holder  core.NodeName
-	calls   map[string]int
-	asked   []op.Request
-	answer  func(send func(string)) (op.Answer, error)
+	mu            sync.Mutex
+	revoked       bool     // ann's token
+	ended         []string // sessions
+	holder        core.NodeName
+	calls         map[string]int
+	asked         []op.Request
+	refusesLogout error
+	answer        func(send func(string)) (op.Answer, error)
 }
 
 func (d *fakeDaemon) count(method string) int {
@@ -49,7 +51,7 @@ func (d *fakeDaemon) change(f func()) {
 	f()
 }
 
-func (d *fakeDaemon) Call(_ context.Context, token, method string, request any, onLine func(json.RawMessage), answer any) error {
+func (d *fakeDaemon) Call(_ context.Context, secret, method string, request any, onLine func(json.RawMessage), answer any) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.calls == nil {
@@ -57,13 +59,25 @@ func (d *fakeDaemon) Call(_ context.Context, token, method string, request any, 
 	}
 	d.calls[method]++
 	roles := map[string]web.Role{"ann": web.RoleOperate, "bob": web.RoleView}
-	if roles[token] == "" || token == "ann" && d.revoked {
+	token, _, isSession := strings.Cut(secret, ".")
+	if roles[token] == "" || (token == "ann" && d.revoked) || slices.Contains(d.ended, secret) {
 		return api.Refuse("this token is not valid")
 	}
 	var reply any
 	switch method {
 	case web.MethodUser:
-		reply = web.User{Name: token, Role: roles[token]}
+		user := web.User{Name: token, Role: roles[token]}
+		if isSession {
+			user.Pass = "pass"
+		}
+		reply = user
+	case web.MethodLogIn:
+		reply = web.LoggedIn{Session: fmt.Sprint(token, ".", d.calls[method]), User: web.User{Name: token, Role: roles[token], Pass: "pass"}}
+	case web.MethodLogOut:
+		if d.refusesLogout != nil {
+			return d.refusesLogout
+		}
+		d.ended = append(d.ended, secret)
 	case op.MethodSnapshot:
 		reply = op.Snapshot{
 			State: core.State{

@@ -119,18 +119,22 @@ document.addEventListener("click", (event) => {
   location.assign(withPass(link.href, ""));
 });
 
+const logIn = (pass) => fetch("/login", { method: "POST", body: new URLSearchParams({ pass }), redirect: "manual" });
+
 // arrive uses the pass of a page that has moved here, and says where it came from.
 async function arrive() {
   const brought = new URLSearchParams(location.hash.slice(1));
   const pass = brought.get("pass"), from = brought.get("from"), note = document.getElementById("moved");
   if (!pass && !from) return;
   if (pass && !note) { // the login page
-    const answer = await fetch("/login", { method: "POST", body: new URLSearchParams({ pass }), redirect: "manual" });
+    const answer = await logIn(pass);
     history.replaceState(null, "", `/#${new URLSearchParams({ from })}`);
     if (answer.type === "opaqueredirect") location.reload();
     return;
   }
   history.replaceState(null, "", "/");
+  // A login that this node has already joins the session of the pass, so that one logout ends both.
+  if (pass && pass !== document.getElementById("live").dataset.pass) await logIn(pass);
   if (note && /^[\w.-]{1,63}$/.test(from)) {
     note.querySelector("b").textContent = from;
     note.hidden = false;
