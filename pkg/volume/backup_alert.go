@@ -1,6 +1,10 @@
 package volume
 
 import (
+	"context"
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
@@ -11,31 +15,99 @@ import (
 // backupAlert is raised by the node on which a scheduled backup fails. The status shows it once the backup is late.
 var backupAlert = report.Alert{Kind: report.KindBackup, Title: "Backup failed", Check: checkBackups}
 
-func checkBackups(_ op.Snapshot, s report.Status, list *report.Problems) bool {
+func checkBackups(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {
 	for _, svc := range s.Services {
-		list.Report(report.RankMinor, backupProblems(svc)...)
+		list.Report(report.RankMinor, backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
 	}
 	return true
 }
 
-// backupProblems reports a schedule whose backups are missing.
-func backupProblems(s report.Service) []report.Finding {
-	b := BackupOf.Of(s.Extra)
-	if b == nil || !b.Late {
+// doctorBackups returns the lines of `keepone doctor` about backups. They fail if the status has a problem.
+func (s *Server) doctorBackups(ctx context.Context) []op.Check {
+	snapshot := op.Snapshot{State: s.Cluster.State(), Facts: op.Facts{At: clock.Now(ctx)}}
+	results := backupTable.All(&snapshot.State)
+	var checks []op.Check
+	for _, spec := range snapshot.State.Spec.Services {
+		name := string(spec.Name)
+		newest := newestBackup(snapshot, spec.Name, results[name].Value)
+		check := op.Check{What: "backup of " + name}
+		findings := backupProblems(&snapshot.State, name, newest)
+		switch {
+		case len(findings) > 0:
+			problem := findings[0].Problem()
+			check.Text = problem.Text + ". " + problem.Next
+			if !hasRun(snapshot.State.Services[spec.Name]) {
+				check.Needs = op.NeedsImage
+			}
+		case newest != nil && newest.Time != "":
+			check.OK = true
+			check.Text = fmt.Sprintf("the newest one is %s old, in %s", terminal.Duration(newest.Age), newest.To)
+		default:
+			continue
+		}
+		checks = append(checks, check)
+	}
+	return checks
+}
+
+// hasRun reports whether a service has ever passed its probes. Before that it may have no volume.
+func hasRun(svc core.Service) bool { return svc.LastHolder != "" }
+
+// backupProblems returns the problems of a service's backups. newest is nil if there is neither a backup nor a schedule.
+func backupProblems(state *core.State, service string, newest *NewestBackup) []report.Finding {
+	spec := state.Spec.Service(core.ServiceName(service))
+	switch {
+	case spec == nil || spec.Backup.Declined:
+		return nil
+	case newest != nil && newest.Late:
+		return []report.Finding{lateBackup(service, newest)}
+	case newest != nil && newest.Time != "":
+		return nil
+	case state.Level < core.LevelSafeDefaults: // the document can't decline backups yet
 		return nil
 	}
+	return []report.Finding{missingBackup(*spec)}
+}
+
+// lateBackup describes a schedule whose backups are missing.
+func lateBackup(service string, b *NewestBackup) report.Finding {
 	f := report.Finding{
-		Kind: report.KindBackup, Subject: report.AboutService(s.Name), Variant: "late",
+		Kind: report.KindBackup, Subject: report.AboutService(service), Variant: "late",
 		Title: report.It("has no backup"),
-		Steps: []string{"fix the cause, then `keepone volume backup " + s.Name + "`. Without that the schedule tries again within 15 minutes"},
+		Steps: []string{"fix the cause, then `keepone volume backup " + service + "`. Without that the schedule tries again within 15 minutes"},
 	}
-	if b.Time != "" {
+	switch {
+	case b.Time != "" && b.Age == 0:
+		f.Title = report.Its("newest backup is dated in the future, %s", b.Time)
+		f.Cause = "the clock of a node is wrong, or was wrong"
+	case b.Time != "":
 		f.Title = report.Its("newest backup is %s old", terminal.Duration(b.Age))
 	}
 	if b.Failure != "" {
 		f.Effect = "The last attempt failed: " + b.Failure
 	}
-	return []report.Finding{f}
+	return f
+}
+
+// missingBackup describes a service that has never been backed up.
+func missingBackup(spec core.ServiceSpec) report.Finding {
+	f := report.Finding{
+		Kind: report.KindBackup, Subject: report.AboutService(spec.Name), Variant: "missing",
+		Title:  report.It("has no backup"),
+		Effect: "If its volume is lost, the service can't be restored",
+	}
+	const decline = "to do without backups, set `to = \"none\"` in [service.backup] with `keepone config edit`"
+	first := fmt.Sprintf("`keepone volume backup %s --to DIRECTORY --init`", spec.Name)
+	switch {
+	case spec.Backup.Every > 0:
+		f.Wait = true
+		f.Steps = []string{"wait: keepone makes the first backup when the service has started"}
+	case spec.Volume.HasSnapshots():
+		f.Steps = []string{"run " + first + ", and schedule backups in [service.backup]", decline}
+	default:
+		f.Steps = []string{"stop the service, and run " + first, decline}
+	}
+	return f
 }
 
 // backupFacts returns the facts of the event about the first failed backup, or about the first good one after it.

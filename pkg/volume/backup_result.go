@@ -32,8 +32,8 @@ func (s *Server) noteBackup(ctx context.Context, service core.ServiceName, resul
 	}
 }
 
-// command returns the command that records the result in s, or none if s has a newer backup. The
-// history gets the first failure, and the first backup after it.
+// command returns the command that records the result in s. The backup that is recorded last counts as the
+// newest, because the clock of an earlier one may have been wrong. The history gets the first failure, and the first backup after it.
 func (r backupResult) command(s *core.State, service core.ServiceName) (core.Command, error) {
 	if !s.HasTables() { // older members know only this command
 		return core.NoteBackup{Service: service, Time: r.Time, To: r.To, Failure: r.Failure}, nil
@@ -46,8 +46,6 @@ func (r backupResult) command(s *core.State, service core.ServiceName) (core.Com
 		if last.Failure == "" {
 			reason = core.BackupFailed + r.Failure
 		}
-	case r.Time.Before(last.Time):
-		return nil, nil
 	case last.Failure != "":
 		reason = core.BackupWorks
 	}

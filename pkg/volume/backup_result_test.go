@@ -50,7 +50,6 @@ func TestNoteBackup(t *testing.T) {
 		{backupResult{Time: day, To: "/mnt"}, backupResult{Time: day, To: "/mnt"}},
 		{backupResult{Failure: "full"}, backupResult{Time: day, To: "/mnt", Failure: "full"}},
 		{backupResult{Failure: to}, backupResult{Time: day, To: "/mnt", Failure: hidden}},
-		{backupResult{Time: day.Add(-time.Hour), To: "/old"}, backupResult{Time: day, To: "/mnt", Failure: hidden}},
 		{backupResult{Time: day.Add(time.Hour), To: to}, backupResult{Time: day.Add(time.Hour), To: hidden}},
 	}
 	for overtaken := range len(steps) + 1 {

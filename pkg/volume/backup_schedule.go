@@ -25,12 +25,29 @@ const (
 // scheduler is the caller of scheduled backups.
 var scheduler = requests.Caller{Name: "the schedule", Access: api.AccessChange}
 
+// backupAttempts is what a leader remembers of the scheduled backups of one service.
+type backupAttempts struct {
+	isRunning bool
+	ended     time.Time // of the last attempt
+	// succeeded is when the last complete backup began, by the leader's wall clock. The stored time is that of the node
+	// that made the backup. If that clock is wrong, a backup would always be due, and many of them would displace the history.
+	succeeded time.Time
+}
+
+// isDue reports whether to start a backup now. last is the stored time of the newest backup.
+func (a *backupAttempts) isDue(schedule core.BackupSpec, last, now time.Time) bool {
+	if a.isRunning || now.Sub(a.ended).Abs() < backupRetry {
+		return false
+	}
+	return schedule.Due(last, now) && schedule.Due(a.succeeded, now)
+}
+
 // KeepBackups orders the backups that are due while this node leads, until ctx is done.
 func (s *Server) KeepBackups(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	var mu sync.Mutex
-	notBefore := map[core.ServiceName]time.Time{} // of services whose backup has failed or is running
+	all := map[core.ServiceName]*backupAttempts{}
 	for clock.Pause(ctx, backupCheck) == nil {
 		if s.Cluster.Leader() != s.Node {
 			continue
@@ -38,15 +55,25 @@ func (s *Server) KeepBackups(ctx context.Context) {
 		state, now := s.Cluster.State(), clock.Now(ctx)
 		results := backupTable.All(&state)
 		for _, spec := range state.Spec.Services {
+			if !hasRun(state.Services[spec.Name]) || s.IsExcluded(spec.Name, core.OperationBackup) {
+				continue
+			}
+			if all[spec.Name] == nil {
+				all[spec.Name] = &backupAttempts{}
+			}
+			attempts := all[spec.Name]
 			mu.Lock()
-			waits := now.Before(notBefore[spec.Name])
-			if !waits && spec.Backup.Due(results[string(spec.Name)].Value.Time, now) && !s.IsExcluded(spec.Name, core.OperationBackup) {
-				notBefore[spec.Name] = now.AddDate(1, 0, 0)
+			if attempts.isDue(spec.Backup, results[string(spec.Name)].Value.Time, now) {
+				attempts.isRunning = true
 				running.Go(func() {
-					s.backUpBySchedule(ctx, spec)
+					isMade := s.backUpBySchedule(ctx, spec)
 					mu.Lock()
 					defer mu.Unlock()
-					notBefore[spec.Name] = clock.Now(ctx).Add(backupRetry)
+					attempts.isRunning = false
+					attempts.ended = clock.Now(ctx)
+					if isMade {
+						attempts.succeeded = now
+					}
 				})
 			}
 			mu.Unlock()
@@ -54,22 +81,22 @@ func (s *Server) KeepBackups(ctx context.Context) {
 	}
 }
 
-// backUpBySchedule tries one node after the other. A refusal means that the node has not begun, for
-// example because the share is not mounted there.
-func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) {
+// backUpBySchedule tries one node after the other, and reports whether one has made the backup. A refusal means that the
+// node has not begun, for example because the share is not mounted there.
+func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) bool {
 	request := BackupRequest{Service: spec.Name, Place: spec.Backup.Place, FullAfter: spec.Backup.FullAfter, Keep: spec.Backup.Keep}
 	var failures nodeFailures
 	for _, node := range backupNodes(s.Cluster.State(), s.Facts(ctx).View, spec) {
 		done, err := requests.Ask[BackupDone](ctx, s.Server, scheduler, node, workBackup, request, func(string) {})
 		if err == nil {
 			if done.Busy {
-				return
+				return false
 			}
 			s.Log.Info("scheduled backup finished", "service", string(spec.Name), "node", string(node), "file", done.File, "bytes", done.Bytes)
-			return
+			return true
 		}
 		if ctx.Err() != nil {
-			return
+			return false
 		}
 		failures.add(node, err.Error())
 		if !api.IsRefused(err) {
@@ -79,6 +106,7 @@ func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) {
 	text := failures.text()
 	s.Log.Warn("scheduled backup failed", "service", string(spec.Name), "retry", backupRetry, "err", text)
 	s.noteBackup(ctx, spec.Name, backupResult{Failure: text})
+	return false
 }
 
 // nodeFailures lists the nodes with each failure.

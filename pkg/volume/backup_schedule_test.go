@@ -27,6 +27,8 @@ type scheduleTest struct {
 	asked   []core.NodeName
 	last    core.LastBackup
 	leader  core.NodeName
+	isNew   bool          // the service has never run
+	skew    time.Duration // of the clock of the nodes that make backups
 }
 
 func (c *scheduleTest) Leader() core.NodeName { return c.leader }
@@ -36,13 +38,17 @@ func (c *scheduleTest) Watch() (core.State, <-chan struct{}) { return c.State(),
 func (c *scheduleTest) State() core.State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	service := core.Service{Grant: &core.Grant{Node: "n1"}, Backup: c.last, LastHolder: "n1"}
+	if c.isNew {
+		service = core.Service{}
+	}
 	return core.State{
 		Spec: core.Spec{
 			Nodes:    []core.NodeSpec{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}, {Name: "n4", Witness: true}},
 			Services: []core.ServiceSpec{{Name: "one", Backup: core.BackupSpec{Every: 24 * time.Hour, Start: 2 * time.Hour, Keep: 1, Place: core.BackupPlace{To: "/mnt"}}}},
 		},
 		Nodes:    map[core.NodeName]core.Node{"n1": {}, "n2": {}, "n3": {}, "n4": {}},
-		Services: map[core.ServiceName]core.Service{"one": {Grant: &core.Grant{Node: "n1"}, Backup: c.last}},
+		Services: map[core.ServiceName]core.Service{"one": service},
 	}
 }
 
@@ -60,7 +66,7 @@ func (c *scheduleTest) call(_ context.Context, node core.NodeName, _ string, _, 
 	switch answer := c.answers[node]; answer {
 	case "", "busy":
 		if answer == "" {
-			c.last = core.LastBackup{Time: time.Now()}
+			c.last = core.LastBackup{Time: time.Now().Add(c.skew)}
 		}
 		result, err := json.Marshal(BackupDone{Busy: answer != ""})
 		*resp.(*requests.HolderAnswer) = requests.HolderAnswer{Ended: true, Result: result}
@@ -116,6 +122,24 @@ func TestBackupFailures(t *testing.T) {
 		runSchedule(t, cluster, 5*time.Minute)
 		if cluster.last.Failure != "" || !slices.Equal(cluster.asked, []core.NodeName{"n2"}) {
 			t.Errorf("asked %v, failure %q", cluster.asked, cluster.last.Failure)
+		}
+	})
+}
+
+func TestFirstBackupFollowsTheFirstStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &scheduleTest{leader: "n1", isNew: true}
+		time.AfterFunc(time.Hour+time.Second, func() {
+			cluster.mu.Lock()
+			defer cluster.mu.Unlock()
+			if len(cluster.asked) > 0 {
+				t.Errorf("without a volume, a backup was requested from %v", cluster.asked)
+			}
+			cluster.isNew = false
+		})
+		runSchedule(t, cluster, time.Hour+time.Minute)
+		if len(cluster.asked) != 1 {
+			t.Errorf("a minute after the start, a backup was requested from %v", cluster.asked)
 		}
 	})
 }

@@ -204,7 +204,7 @@ func newestBackup(snapshot op.Snapshot, service core.ServiceName, last backupRes
 	if spec := snapshot.State.Spec.Service(service); spec != nil {
 		schedule = spec.Backup
 	}
-	if last == (backupResult{}) && schedule == (core.BackupSpec{}) {
+	if last == (backupResult{}) && schedule.Every == 0 {
 		return nil
 	}
 	out := &NewestBackup{To: last.To, Failure: last.Failure, Late: schedule.Late(last.Time, snapshot.Facts.At) && (last.Failure != "" || !last.Time.IsZero())}

@@ -39,7 +39,7 @@ mapper = "librbd"
 [service.network]
 bridge = "svc0"
 addresses = ["%s/24"]
-[[service.probe]]
+%s[[service.probe]]
 kind = "opennebula"
 port = 2633
 user = "oneadmin"
@@ -47,8 +47,19 @@ password = %q
 interval = "500ms"
 timeout = "1s"
 failures = 4
-`, Service, lab.Pool, c.Address, FrontendPassword)
+`, Service, lab.Pool, c.Address, c.backupSection(), FrontendPassword)
 	return b.String()
+}
+
+// NoBackups is the section of the cluster document that declines backups.
+const NoBackups = "[service.backup]\nto = \"none\"\n"
+
+// backupSection declines backups, so that a healthy cluster has no problem. Earlier releases lack that setting.
+func (c *Cluster) backupSection() string {
+	if c.BeginsWithOlderPrograms() {
+		return ""
+	}
+	return NoBackups
 }
 
 // NodeFileText returns a node's own configuration file.

@@ -37,7 +37,7 @@ func (c *Cluster) BackUp(ctx context.Context, n *lab.Node, want string, args ...
 
 // ScheduleBackups adds a schedule to the cluster document, and prepares its directory.
 func ScheduleBackups(c *Cluster) {
-	c.Document = strings.Replace(c.Document, "[service.volume]", "[service.backup]\nto = \""+BackupFolder+"\"\nevery = \"1h\"\n\n[service.volume]", 1)
+	c.Document = strings.Replace(c.Document, NoBackups, "[service.backup]\nto = \""+BackupFolder+"\"\nevery = \"1h\"\n", 1)
 	if _, err := backup.Prepare(c.Shared("keepone")); err != nil {
 		c.Logf("prepare the directory for backups: %v", err) // the case then fails
 	}

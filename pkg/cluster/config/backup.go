@@ -19,12 +19,21 @@ const (
 	timeOfDay = "15:04"
 )
 
+// NoBackups is the value of `to` with which a cluster document declines backups of a service.
+const NoBackups = "none"
+
 var backupSettings = settingTable[core.BackupSpec]{name: "service.backup", diffPrefix: "backup: ", settings: []setting[core.BackupSpec]{
 	{
 		key: "to", kind: kindString, byDefault: isRequired, example: `"/mnt/nas/keepone"`,
 		about: "A directory that is mounted on several nodes, `rbd:POOL/IMAGE` or `restic:REPOSITORY`. " +
-			"Initialize it with `keepone volume backup SERVICE --to … --init`",
-		value:  func(b core.BackupSpec) any { return b.Place.String() },
+			"Initialize it with `keepone volume backup SERVICE --to … --init`. " +
+			"`\"none\"` declines backups, so that the status does not ask for one",
+		value: func(b core.BackupSpec) any {
+			if b.Declined {
+				return NoBackups
+			}
+			return b.Place.String()
+		},
 		effect: summarized,
 	},
 	{
@@ -54,28 +63,36 @@ var backupSettings = settingTable[core.BackupSpec]{name: "service.backup", diffP
 	{
 		key: "every", kind: kindDuration, example: `"6h"`,
 		about:  "Interval between backups, 1 to 24 hours",
-		value:  func(b core.BackupSpec) any { return b.Every },
+		value:  func(b core.BackupSpec) any { return ifScheduled(b, b.Every) },
 		effect: summarized,
 	},
 	{
 		key: "start", kind: kindString, example: `"22:30"`,
 		about:  "Time of one of the backups, in UTC",
-		value:  func(b core.BackupSpec) any { return formatStart(b.Start) },
+		value:  func(b core.BackupSpec) any { return ifScheduled(b, formatStart(b.Start)) },
 		effect: summarized,
 	},
 	{
 		key: "full_after", kind: kindNumber, example: "6",
 		about:  "Incremental backups between two full backups, 0 to 1000",
-		value:  func(b core.BackupSpec) any { return b.FullAfter },
+		value:  func(b core.BackupSpec) any { return ifScheduled(b, b.FullAfter) },
 		effect: summarized,
 	},
 	{
 		key: "keep", kind: kindNumber, example: "4",
 		about:  "Full backups to keep, each with its incremental backups",
-		value:  func(b core.BackupSpec) any { return b.Keep },
+		value:  func(b core.BackupSpec) any { return ifScheduled(b, b.Keep) },
 		effect: summarized,
 	},
 }}
+
+// ifScheduled returns a value of the schedule, or nil if backups are declined.
+func ifScheduled(b core.BackupSpec, value any) any {
+	if b.Declined {
+		return nil
+	}
+	return value
+}
 
 func readBackup(s section) core.BackupSpec {
 	spec := core.BackupSpec{
@@ -90,6 +107,11 @@ func readBackup(s section) core.BackupSpec {
 		FullAfter: s.number("full_after", defaultFullAfter, 0, 1000),
 		Keep:      s.number("keep", defaultBackupsKept, 1, 1000),
 	}
+	text := s.str("start", defaultBackupStart)
+	if spec.Place.To == NoBackups {
+		refuseSchedule(s)
+		return core.BackupSpec{Declined: true}
+	}
 	if err := spec.Place.Check(); err != nil && spec.Place.To != "" {
 		s.problem("to", fmt.Sprintf("%s: %v", s.fullKey("to"), err))
 	}
@@ -102,13 +124,21 @@ func readBackup(s section) core.BackupSpec {
 	if spec.Every < time.Hour {
 		s.problem("every", fmt.Sprintf("%s is %s: it must be at least 1h", s.fullKey("every"), FormatDuration(spec.Every)))
 	}
-	text := s.str("start", defaultBackupStart)
 	start, err := time.Parse(timeOfDay, text)
 	if err != nil {
 		s.problem("start", fmt.Sprintf("%s is %q: it must be a time such as \"02:00\"", s.fullKey("start"), text))
 	}
 	spec.Start = time.Duration(start.Hour())*time.Hour + time.Duration(start.Minute())*time.Minute
 	return spec
+}
+
+// refuseSchedule reports each key that has no effect because backups are declined.
+func refuseSchedule(s section) {
+	for _, setting := range backupSettings.settings {
+		if setting.key != "to" && s.has(setting.key) {
+			s.problem(setting.key, fmt.Sprintf("%s has no effect with to = %q: remove it, or name a destination", s.fullKey(setting.key), NoBackups))
+		}
+	}
 }
 
 var variable = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_]*)=`)
@@ -156,6 +186,9 @@ func formatStart(d time.Duration) string { return time.Unix(0, 0).UTC().Add(d).F
 func formatBackup(b core.BackupSpec) string {
 	if b == (core.BackupSpec{}) {
 		return ""
+	}
+	if b.Declined {
+		return "declined"
 	}
 	return fmt.Sprintf("to %s every %s from %s UTC, %d full with %d incremental ones", b.Place, FormatDuration(b.Every), formatStart(b.Start), b.Keep, b.FullAfter)
 }

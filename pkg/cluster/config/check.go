@@ -127,7 +127,7 @@ func checkUniqueService(r *reader, used uniqueValues, service servicePart) {
 	}
 	if service.Volume.LUN != "" {
 		used.claim(r, "volume", service.Volume.Name(), by, volume.position("lun"))
-		if service.at.has("backup") && !service.Volume.Thin {
+		if service.at.has("backup") && !service.Backup.Declined && !service.Volume.Thin {
 			service.at.problem("backup", "scheduled backups need snapshots: set `thin = true` for the LUN, or stop the service for `keepone volume backup --to`")
 		}
 	}

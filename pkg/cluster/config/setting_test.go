@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// derivedFields are computed by the parser, and have no key.
-var derivedFields = []string{"Services.Volume.Owner"}
+// derivedFields are computed by the parser or set in requests, and have no key.
+var derivedFields = []string{"Services.Volume.Owner", "Services.Backup.Place.Key"}
 
 // TestEveryFieldIsDeclared sets each field of core.Spec in turn. CONTRIBUTING.md explains how to add a setting.
 func TestEveryFieldIsDeclared(t *testing.T) {
@@ -159,6 +159,7 @@ func fullSpec(t *testing.T, fields []string) core.Spec {
 	}
 	spec.Manager = core.ManagerPacemaker // [pacemaker] is shown only then
 	spec.Services[0].Volume.LUN = ""     // it takes precedence over pool and image
+	spec.Services[0].Backup.Declined = false
 	spec.Services[0].Probes[0].Action = core.ActionWarn
 	return spec
 }

@@ -114,7 +114,10 @@ func (s *san) removeSnapshots(n *lab.Node) func() error {
 // schedules has a snapshot and a backup made without an operator. Only the holder has the backup's directory.
 func (s *san) schedules() error {
 	return s.withHolder(func(holder, other *lab.Node) error {
-		scheduled := strings.Replace(s.Document, "[service.volume]\n", "[service.backup]\nto = \"/root/scheduled\"\nevery = \"24h\"\n\n[service.volume]\ndaily_snapshots = 1\n", 1)
+		scheduled := strings.NewReplacer(
+			harness.NoBackups, "[service.backup]\nto = \"/root/scheduled\"\nevery = \"24h\"\n",
+			"[service.volume]\n", "[service.volume]\ndaily_snapshots = 1\n",
+		).Replace(s.Document)
 		return harness.InTurn(
 			s.prepareFolder(holder, "/root/scheduled"), s.applies(other, scheduled),
 			s.Shows(machines.FormLimit, "volume snapshot list one", "daily-", "backup-"), s.Shows(machines.FormLimit, "status -o json", `"to": "/root/scheduled"`, `"time": "20`, `"failure": ""`),
