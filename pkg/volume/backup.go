@@ -18,6 +18,14 @@ import (
 // MethodBackup backs a volume up: BackupRequest → op.Progress lines → BackupDone.
 const MethodBackup = "backup"
 
+// handleBackups adds the methods and the work of backups to the request server.
+func (s *Server) handleBackups() {
+	requests.Handle(s.Server, MethodBackup, api.AccessChange, s.backup)
+	requests.Handle(s.Server, MethodListBackups, api.AccessRead, s.listBackups)
+	requests.HandleWork(s.Server, workBackup, s.backupHere)
+	requests.HandleWork(s.Server, workBackupSnapshot, s.takeForBackup)
+}
+
 // BackupRequest asks a node to back up the volume of a service.
 type BackupRequest struct {
 	Service   core.ServiceName

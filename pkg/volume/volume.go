@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )
@@ -46,20 +47,20 @@ func Register(d *feature.Daemon) {
 	d.Loops = append(d.Loops, use.watch, s.thaw)
 	watchShares(d, s.Cluster.State)
 	confinement.Register(d)
+	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctorBackups})
 	d.WhenCurrent(snapshots.Run, s.KeepBackups, rehearsals.KeepClean)
 	d.Own = append(d.Own, func(own *op.Own) { OwnUse.Set(&own.Extra, use.newest()) })
 }
 
 // Handle adds this feature's methods and work to the request server.
 func (s *Server) Handle() {
+	s.handleBackups()
 	requests.Handle(s.Server, MethodCreate, api.AccessChange, s.changeVolume)
 	requests.Handle(s.Server, MethodExport, api.AccessChange, s.export)
 	requests.Handle(s.Server, MethodGrow, api.AccessChange, s.growVolume)
 	requests.Handle(s.Server, MethodTakeSnapshot, api.AccessChange, s.volumeSnapshot)
 	requests.Handle(s.Server, MethodListSnapshots, api.AccessRead, s.volumeSnapshots)
 	requests.Handle(s.Server, MethodRollback, api.AccessChange, s.volumeRollback)
-	requests.Handle(s.Server, MethodBackup, api.AccessChange, s.backup)
-	requests.Handle(s.Server, MethodListBackups, api.AccessRead, s.listBackups)
 	requests.Handle(s.Server, MethodUpgrade, api.AccessChange, s.upgrade)
 	requests.Handle(s.Server, MethodRehearse, api.AccessChange, s.rehearse)
 	requests.Handle(s.Server, MethodDrillRestore, api.AccessChange, s.drillRestore)
@@ -68,8 +69,6 @@ func (s *Server) Handle() {
 	requests.HandleWork(s.Server, workSnapshot, s.takeSnapshot)
 	requests.HandleWork(s.Server, workSnapshotJob, s.changeHere)
 	requests.HandleWork(s.Server, workRollback, s.rolledBack)
-	requests.HandleWork(s.Server, workBackup, s.backupHere)
-	requests.HandleWork(s.Server, workBackupSnapshot, s.takeForBackup)
 	requests.HandleWork(s.Server, workCommand, s.commandHere)
 	requests.HandleWork(s.Server, workRehearse, s.rehearseHere)
 	requests.HandleWork(s.Server, workDrillRestore, s.drillRestoreHere)

@@ -44,7 +44,7 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 // unrelated lists the kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates, the
 // quorum and Ceph are checked separately.
 var unrelated = []string{
-	planned.KindRoll, report.KindBackup, "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
+	planned.KindRoll, report.KindBackup, "backup-damage", "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
 	report.KindTolerance, opennebula.KindUnprotected,
 }
 

@@ -1,0 +1,83 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// BackupJob is the request for `keeponed helper backup`: back a volume up. It is a line of JSON on standard input,
+// and each line of output is a BackupNews. A share that does not respond can hang only the helper.
+type BackupJob struct {
+	Ceph      worker.Ceph
+	Volume    core.VolumeSpec
+	Service   core.ServiceName
+	Place     core.BackupPlace
+	Prepare   bool // the place has no backups yet
+	Full      bool // make a full backup in any case
+	FullAfter int  // number of incremental backups after which the next one is full
+	Keep      int  // number of full backups that are kept, with the incremental ones after each
+	// Document is the cluster document without passwords.
+	Document string `json:",omitempty"`
+	// TidyOnly makes no backup. It reports what an interrupted one has left.
+	TidyOnly bool       `json:",omitempty"`
+	Epoch    core.Epoch `json:",omitempty"` // at which it may take a LUN; 0 if a node holds the service
+	// NodeNumber makes its key on a LUN unique in the cluster.
+	NodeNumber int `json:",omitempty"`
+}
+
+// BackupNews is one line of a backup.
+type BackupNews struct {
+	Step string // for people
+	// Remove lists the snapshots of the image that no backup needs.
+	Remove []string `json:",omitempty"`
+	// Take is the snapshot that the backup needs. The helper waits for a BackupGo.
+	Take    string          `json:",omitempty"`
+	Done    *BackupDone     `json:",omitempty"`
+	Failure *worker.Failure `json:",omitempty"`
+}
+
+// BackupGo lets the helper continue: the snapshot is taken. Without it, the helper exits when standard input does.
+type BackupGo struct {
+	Taken time.Time
+}
+
+// RunBackup runs a backup, passes each line to each, and returns the job's Failure. It returns
+// worker.ErrControl if the outcome is unknown. If each fails for a line with Take, the backup is canceled
+// and RunBackup returns that error. Once the snapshot is taken, the backup outlives both ctx and this process.
+func RunBackup(ctx context.Context, h worker.Helpers, job BackupJob, each func(BackupNews) error) error {
+	helper, err := worker.StartJob[BackupNews](ctx, h, "backup", job)
+	if err != nil {
+		return fmt.Errorf("start backup helper: %w", err)
+	}
+	defer helper.Leave()
+	var snapshotErr error
+	err = helper.Wait(ctx, func(news BackupNews) worker.Outcome {
+		if snapshotErr != nil { // the helper only reports that its input was closed
+			return worker.Outcome{}
+		}
+		err := each(news)
+		switch {
+		case news.Take == "":
+		case err != nil:
+			snapshotErr = err
+			helper.CloseInput()
+		default:
+			_ = helper.Send(BackupGo{Taken: time.Now()}) // Wait notices if the helper has exited
+		}
+		return worker.Outcome{Done: news.Done != nil || job.TidyOnly, Failure: news.Failure}
+	})
+	switch {
+	case errors.Is(err, worker.ErrInterrupted):
+		return fmt.Errorf("wait for the backup, which continues: %w: %w", worker.ErrControl, ctx.Err())
+	case snapshotErr != nil:
+		return snapshotErr
+	case errors.Is(err, worker.ErrControl):
+		return fmt.Errorf("back up: %w", err)
+	}
+	return err
+}
