@@ -34,7 +34,7 @@ stop_limit = "10s"
 [service.volume]
 pool = %q
 image = "one"
-fs = "ext4"
+%sfs = "ext4"
 mapper = "librbd"
 [service.network]
 bridge = "svc0"
@@ -47,8 +47,20 @@ password = %q
 interval = "500ms"
 timeout = "1s"
 failures = 4
-`, Service, lab.Pool, c.Address, c.backupSection(), FrontendPassword)
+`, Service, lab.Pool, c.snapshotLines(), c.Address, c.backupSection(), FrontendPassword)
 	return b.String()
+}
+
+// NoSnapshots are the lines of the cluster document that disable scheduled snapshots.
+const NoSnapshots = "hourly_snapshots = 0\ndaily_snapshots = 0\n"
+
+// snapshotLines disables the schedule, because its snapshot would meet a case's own work at a random moment. Earlier releases
+// take none by default, and the first one lacks the settings.
+func (c *Cluster) snapshotLines() string {
+	if c.BeginsWithOlderPrograms() {
+		return ""
+	}
+	return NoSnapshots
 }
 
 // NoBackups is the section of the cluster document that declines backups.

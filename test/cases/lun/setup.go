@@ -41,7 +41,7 @@ func (k sanSetup) Case(name string, run func(*san) error) lab.Case {
 			s.Plant = harness.Plant{Cluster: &cluster, Ctx: ctx}
 			return machines.WithJournals(ctx, s.Cluster, name, func(context.Context, *harness.Cluster) error {
 				if k.thin {
-					s.Document = strings.Replace(s.Document, "[service.volume]\n", "[service.volume]\nthin = true\n", 1)
+					s.Document = strings.Replace(s.Document, "[service.volume]\n", "[service.volume]\nthin = true\n"+harness.NoSnapshots, 1)
 					if err := s.applies(s.Node(1), s.Document)(); err != nil {
 						return err
 					}

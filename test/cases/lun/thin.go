@@ -116,7 +116,7 @@ func (s *san) schedules() error {
 	return s.withHolder(func(holder, other *lab.Node) error {
 		scheduled := strings.NewReplacer(
 			harness.NoBackups, "[service.backup]\nto = \"/root/scheduled\"\nevery = \"24h\"\n",
-			"[service.volume]\n", "[service.volume]\ndaily_snapshots = 1\n",
+			"daily_snapshots = 0", "daily_snapshots = 1",
 		).Replace(s.Document)
 		return harness.InTurn(
 			s.prepareFolder(holder, "/root/scheduled"), s.applies(other, scheduled),
