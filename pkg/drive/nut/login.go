@@ -18,7 +18,7 @@ type Account struct{ User, Password string }
 
 // CheckLogin logs in at a UPS, and out again. That has no effect on the UPS. upsd logs two lines if it succeeds.
 func CheckLogin(ctx context.Context, address, ups string, account Account) error {
-	return withSession(ctx, address, func(s session) error { return s.logIn(ups, account) })
+	return withLoginSession(ctx, address, func(s session) error { return s.logIn(ups, account) })
 }
 
 // StayLoggedIn logs in at a UPS as a secondary upsmon does, so that the primary upsmon waits before it cuts the
@@ -31,7 +31,7 @@ func StayLoggedIn(ctx context.Context, address, ups string, account Account, int
 	defer disconnect()
 	deadline := time.AfterFunc(timeout, disconnect)
 	defer deadline.Stop()
-	err := withSession(connected, address, func(s session) error {
+	err := withLoginSession(connected, address, func(s session) error {
 		if err := s.logIn(ups, account); err != nil {
 			return err
 		}

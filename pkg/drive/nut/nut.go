@@ -44,14 +44,21 @@ type session struct {
 	lines *bufio.Reader
 }
 
+// maxResponses limits the bytes of all responses in a session.
+const maxResponses = 64 << 10
+
 // withSession runs f with a connection that is closed when ctx is done.
 func withSession(ctx context.Context, address string, f func(session) error) error {
-	const most = 64 << 10
+	return withConnection(ctx, address, func(s *session) error { return f(*s) })
+}
+
+// withConnection is withSession for a function that may replace the session's connection.
+func withConnection(ctx context.Context, address string, f func(*session) error) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err == nil {
 		defer func() { _ = conn.Close() }()
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-		s := session{conn, bufio.NewReader(io.LimitReader(conn, most))}
+		s := &session{conn, bufio.NewReader(io.LimitReader(conn, maxResponses))}
 		if err = f(s); err == nil {
 			_, _ = s.request("LOGOUT") // otherwise upsd logs a lost connection
 		}
@@ -143,7 +150,7 @@ func Read(ctx context.Context, address, ups string) (r Reading, err error) {
 // CutAndReturn makes the UPS switch its outlets off after its delay, and on again when mains power returns.
 func CutAndReturn(ctx context.Context, address, ups, user, password string) error {
 	quoted := quote(password)
-	return withSession(ctx, address, func(s session) error {
+	return withLoginSession(ctx, address, func(s session) error {
 		for _, line := range []string{"USERNAME " + user, "PASSWORD " + quoted, "INSTCMD " + ups + " shutdown.return"} {
 			if _, err := s.request(line); err != nil {
 				return err

@@ -19,6 +19,7 @@ func serve(t *testing.T, answers map[string]string) string {
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	answers["LOGOUT"] = "OK Goodbye"
+	answers["STARTTLS"] = "ERR FEATURE-NOT-CONFIGURED"
 	go func() {
 		conn, err := l.Accept()
 		if err != nil {

@@ -38,6 +38,12 @@ func eventually(t *testing.T, what string, holds func() bool) {
 // startUpsd starts dummy-ups and upsd on the loopback interface. stop stops both, and returns their output.
 func startUpsd(t *testing.T) (address string, stop func() string) {
 	t.Helper()
+	return startUpsdWith(t, "")
+}
+
+// startUpsdWith is startUpsd with more lines for upsd.conf.
+func startUpsdWith(t *testing.T, settings string) (address string, stop func() string) {
+	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +53,7 @@ func startUpsd(t *testing.T) (address string, stop func() string) {
 	for name, text := range map[string]string{
 		"ups.conf":   "[u]\ndriver = dummy-ups\nport = u.dev\n",
 		"u.dev":      "battery.charge: 70\nups.delay.shutdown: 20\nups.status: OL RB\n",
-		"upsd.conf":  "LISTEN " + strings.Replace(address, ":", " ", 1) + "\n",
+		"upsd.conf":  "LISTEN " + strings.Replace(address, ":", " ", 1) + "\n" + settings,
 		"upsd.users": users,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
