@@ -24,7 +24,11 @@ const (
 
 func main() {
 	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, nice)
-	if err := run(os.Args[1:], os.Stdin, os.Stdout, sendTimeout); err != nil {
+	err := dropRoot()
+	if err == nil {
+		err = run(os.Args[1:], os.Stdin, os.Stdout, sendTimeout)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "keepone-notify:", err)
 		os.Exit(2)
 	}
