@@ -139,6 +139,8 @@ func (w *documentWriter) powerControl(parent string, bmc core.BMCSpec) {
 			value := device.Options[key]
 			if isSecretOption(key, value) {
 				value = hiddenText
+			} else if isScriptOption(key) {
+				value = hideScriptArguments(value)
 			}
 			w.text(key, value)
 		}

@@ -26,6 +26,8 @@ func HidePasswords(text string) (string, error) {
 		switch {
 		case s.key == commandKey:
 			return shell.Hidden, nil
+		case isScriptOption(s.key) && !isSecretOption(s.key, s.text):
+			return hideScriptArguments(s.text), nil
 		case s.inAddress():
 			return core.HiddenPassword, nil
 		}
@@ -38,8 +40,8 @@ func HasHiddenPasswords(text string) bool {
 	r := newDocumentReader("cluster document", text)
 	return slices.ContainsFunc(r.root.arguments(r.root.secrets(nil, "")), func(s secret) bool {
 		switch {
-		case s.key == commandKey:
-			return s.text == shell.Hidden
+		case strings.HasSuffix(s.text, shell.Hidden) && (s.key == commandKey || isScriptOption(s.key)):
+			return true
 		case s.inAddress() && s.password() == core.HiddenPassword:
 			return true
 		}
@@ -47,10 +49,20 @@ func HasHiddenPasswords(text string) bool {
 	})
 }
 
+// isScriptOption reports whether an option of a fence agent is a command line, such as password_script.
+func isScriptOption(key string) bool { return strings.HasSuffix(core.OptionName(key), "_script") }
+
+func hideScriptArguments(line string) string {
+	return strings.Join(shell.HideArguments([]string{line}), " ")
+}
+
 // arguments adds the words of each command in t to found, except for those that are only the name of a program.
 func (t *table) arguments(found []secret) []secret {
 	for _, key := range t.keys {
 		entry := t.entries[key]
+		if v := entry.value; v != nil && v.kind == unstable.String && isScriptOption(key) && !isSecretOption(key, v.text) {
+			found = append(found, secret{v, key})
+		}
 		if key != commandKey {
 			found = entry.arguments(found)
 			continue

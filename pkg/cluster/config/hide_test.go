@@ -48,6 +48,28 @@ func TestArgumentsAndCommentsAreHidden(t *testing.T) {
 	}
 }
 
+func TestArgumentsOfAPasswordScriptAreHidden(t *testing.T) {
+	text := goodDocument(t) + `[[host]]
+name = "kvm9"
+[host.fence]
+agent = "fence_redfish"
+options = { ip = "10.0.9.9", password_script = "/bin/echo Passw0rd" }
+`
+	hidden, err := HidePasswords(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, shown := range []string{hidden, EffectiveDocument(parseStored(t, text))} {
+		if !strings.Contains(shown, `"/bin/echo (hidden)"`) {
+			t.Errorf("it must name only the program:\n%s", shown)
+		}
+	}
+	_, err = Parse(strings.Replace(text, "Passw0rd", "(hidden)", 1), Options{UserInput: true})
+	if err == nil || !strings.Contains(err.Error(), "the passwords are hidden") {
+		t.Errorf("the hidden script is applied: %v", err)
+	}
+}
+
 func TestChangedArgumentsAreReported(t *testing.T) {
 	old := goodDocument(t) + probeWithPassword
 	changes := Diff(parseStored(t, old), parseStored(t, strings.Replace(old, "-pDatabase", "-pNew", 1)))

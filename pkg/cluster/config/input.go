@@ -73,7 +73,7 @@ func checkCopiedTexts(r *reader, doc document) {
 		switch {
 		case text == "…" || text == "...":
 			dots = append(dots, t)
-		case t.isSecret() && (text == hiddenText || text == hiddenPassword):
+		case t.isSecret() && (text == hiddenText || text == hiddenPassword), isScriptOption(t.key()) && strings.HasSuffix(text, hiddenText):
 			hiddenAt = append(hiddenAt, t)
 		default:
 			r.checkCharacters(t)
