@@ -34,7 +34,7 @@ func fenceCommand(c *console.Console) *cobra.Command {
 			"Go to the machine and pull its power cords first. If the node is still running, data may be lost.",
 		Example: "keepone fence confirm n1",
 	}, "You confirm that you have seen that %[1]s is powered off. If it still runs, data may be lost. Your name is recorded in the history.")
-	cmd.AddCommand(confirm, fenceListCommand(c), fenceShowCommand(c), fenceCheckCommand(c))
+	cmd.AddCommand(confirm, fenceListCommand(c), fenceShowCommand(c), fenceCheckCommand(c), acceptCertificateCommand(c))
 	return cmd
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/fenceagent"
 	"github.com/keepone-ha/keepone/pkg/drive/crm"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -320,7 +321,11 @@ func (a *agent) openSealed(spec core.BMCSpec) (bmc, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fence.Open(spec, id.Unseal)
+	pins := &fenceagent.Pins{}
+	if err := pins.Load(a.file.DataDir); err != nil && len(spec.Devices) > 0 {
+		return nil, err
+	}
+	return fence.OpenPinned(spec, id.Unseal, pins)
 }
 
 // sleep waits for the duration, or returns the reason why ctx was cancelled.

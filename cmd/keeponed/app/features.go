@@ -16,6 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/pins"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
@@ -55,6 +56,7 @@ func (a *App) register() feature.Offers {
 			DecideNow: func() { wake(a.decideNow) }, ReportNow: func() { wake(a.reportNow) },
 		},
 	}
+	pins.Register(d, &a.checks.pins, func(ctx context.Context) { a.checks.bmcs.CheckNow(ctx) })
 	for _, register := range registered {
 		register(d)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
+	"github.com/keepone-ha/keepone/pkg/drive/fenceagent"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -28,6 +29,7 @@ type checks struct {
 	ceph        *readiness.Ceph
 	storage     *readiness.Storage
 	bmcs        *readiness.BMCs
+	pins        fenceagent.Pins // of the fence devices
 	machines    *readiness.Machines
 	caches      *readiness.Caches
 	uplinks     *readiness.Uplinks

@@ -1,6 +1,7 @@
 package diagnosis
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -122,7 +123,7 @@ func (b builder) deviceProblems(machine Subject) []Problem {
 	if spec == nil || spec.BMC == nil {
 		return nil
 	}
-	list := DeviceFindings(&b.state, b.facts.View, table, name)
+	list := deviceFindings(&b.state, b.facts.View, machine, b.bmcRepair(name))
 	for i, d := range spec.BMC.Devices {
 		if !d.Tested && i != spec.BMC.IdentifiedDevice() {
 			return append(list, Finding{
@@ -141,8 +142,13 @@ func (b builder) deviceProblems(machine Subject) []Problem {
 // DeviceFindings returns what the checks of the nodes have found about fence devices that can be used: a device that
 // fails while another one works, and reasons why a power-off or its proof may fail. table is "node" or "host".
 func DeviceFindings(state *core.State, view core.View, table string, name core.NodeName) []Problem {
+	return deviceFindings(state, view, Subject{SubjectKind(table), string(name)}, "")
+}
+
+// deviceFindings is DeviceFindings with the step that repairs a failing device, if that is known.
+func deviceFindings(state *core.State, view core.View, machine Subject, repair string) []Problem {
 	var degraded, warned []Problem
-	machine := Subject{SubjectKind(table), string(name)}
+	name := core.NodeName(machine.Name)
 	for _, by := range state.NodeNames() {
 		r := view.Nodes[by].Report
 		if r == nil || r.BMCs[name] != "" {
@@ -154,7 +160,7 @@ func DeviceFindings(state *core.State, view core.View, table string, name core.N
 				Kind: KindBMC, Subject: machine,
 				Title: Its("fence devices do not all work"),
 				Cause: fmt.Sprintf("%s says: %s", by, found.Degraded),
-				Steps: []string{"repair that device. Until then keepone uses the others"},
+				Steps: []string{cmp.Or(repair, "repair that device") + ". Until then keepone uses the others"},
 			}.Problem())
 		}
 		if found.Warning.Text != "" && warned == nil {

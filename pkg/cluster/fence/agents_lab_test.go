@@ -204,7 +204,7 @@ func TestRedfishIsFencedAfterFewResponses(t *testing.T) {
 
 func TestRedfishSystemWithANewPath(t *testing.T) {
 	bmc := &redfishBMC{}
-	agent := fenceagent.New(bmc.device(t), func(value string) (string, error) { return value, nil })
+	agent := fenceagent.New(bmc.device(t), func(value string) (string, error) { return value, nil }, &fenceagent.Pins{})
 	agent.Prepare(t.Context())
 	bmc.moved.Store(true)
 	if guid, err := agent.Identity(t.Context()); guid != rightGUID {

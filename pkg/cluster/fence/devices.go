@@ -17,9 +17,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
-// Open returns a handle for a machine's BMC and fence devices, without contacting them. unseal decrypts a
-// sealed secret.
+// Open is OpenPinned for a machine that is not in the cluster document yet. The handle pins the first certificates that
+// it sees.
 func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error) {
+	return OpenPinned(spec, unseal, &fenceagent.Pins{})
+}
+
+// OpenPinned returns a handle for a machine's BMC and fence devices, without contacting them. unseal decrypts a
+// sealed secret.
+func OpenPinned(spec core.BMCSpec, unseal func(string) (string, error), pins *fenceagent.Pins) (Handle, error) {
 	c := newChain(spec.GUID, boottime.Now)
 	if spec.Address != "" {
 		cfg := ipmi.Config{
@@ -49,7 +55,7 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 		if i == 0 || d.Level != spec.Devices[i-1].Level {
 			c.levels = append(c.levels, &deviceLevel{outlets: true})
 		}
-		agent, last := fenceagent.New(d, option), c.levels[len(c.levels)-1]
+		agent, last := fenceagent.New(d, option, pins), c.levels[len(c.levels)-1]
 		last.devices = append(last.devices, agent)
 		last.outlets = last.outlets && d.IsOutlet()
 		if i == spec.IdentifiedDevice() {

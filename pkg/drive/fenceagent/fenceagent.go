@@ -8,6 +8,7 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os/exec"
 	"regexp"
@@ -28,6 +29,7 @@ var ErrUnusable = errors.New("the fence agent can't be used")
 type Agent struct {
 	spec   core.FenceDevice
 	unseal func(string) (string, error) // returns a value that is not sealed as it is
+	pins   *Pins
 
 	needsLibrary atomic.Bool // only the agent's HTTP library reaches the Redfish service
 
@@ -40,8 +42,8 @@ type Agent struct {
 }
 
 // New returns an Agent without running it.
-func New(spec core.FenceDevice, unseal func(string) (string, error)) *Agent {
-	return &Agent{spec: spec, unseal: unseal}
+func New(spec core.FenceDevice, unseal func(string) (string, error), pins *Pins) *Agent {
+	return &Agent{spec: spec, unseal: unseal, pins: pins}
 }
 
 // String names the device by its agent, address and outlet.
@@ -50,12 +52,14 @@ func (a *Agent) String() string {
 	return strings.Join(strings.Fields(a.spec.Agent+" "+o["ip"]+o["ipaddr"]+" "+o["plug"]+o["port"]), " ")
 }
 
+// offCode is the exit code of the action status for a machine that is off.
+const offCode = 2
+
 var statusLine = regexp.MustCompile(`(?m)^Status: (ON|OFF)\s*$`)
 
 // IsOn runs the action status. I3: the exit code 2 means off, and also wrong arguments. So off needs the
 // agent's word for it too.
 func (a *Agent) IsOn(ctx context.Context) (bool, error) {
-	const offCode = 2
 	out, took, err := a.run(ctx, "status")
 	var failed *drive.Error
 	said := ""
@@ -151,16 +155,34 @@ func (a *Agent) run(ctx context.Context, action string) ([]byte, time.Duration, 
 		return nil, 0, err
 	}
 	const most = 16 << 10
-	out, began := &firstBytes{most: most}, time.Now()
-	err = drive.Stream(limited, strings.NewReader(a.input(options, action)), out, program)
+	out := &firstBytes{most: most}
+	took, err := a.execute(limited, program, a.input(options, action), out)
 	var failed *drive.Error
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, 0, a.timeoutError(action, ctx.Err() != nil)
 	case errors.As(err, &failed):
-		failed.Output = reason(failed.Output, secrets)
+		failed.Program, failed.Output = a.spec.Agent, reason(failed.Output, secrets)
 	}
-	return out.bytes(), time.Since(began), err
+	return out.bytes(), took, err
+}
+
+// execute runs the agent's program, with the device's pin if it needs one. It returns how long the program has taken.
+func (a *Agent) execute(ctx context.Context, program, input string, out io.Writer) (took time.Duration, err error) {
+	argv := []string{program}
+	pinned, isPinned := a.pin(ctx)
+	if isPinned {
+		if argv, err = a.pinnedCommand(ctx, program, pinned); err != nil {
+			return 0, err
+		}
+	}
+	began := time.Now()
+	err = drive.Stream(ctx, strings.NewReader(input), out, argv...)
+	took = time.Since(began)
+	if isPinned {
+		err = a.afterPinnedRun(ctx, pinned, err)
+	}
+	return took, err
 }
 
 // input returns the standard input of the agent.
@@ -243,13 +265,13 @@ func (m metadata) optionName(name string) (string, bool) {
 	return name, false
 }
 
-// defaultPowerWait returns how long the agent sleeps after a command without the option power_wait.
-func (m metadata) defaultPowerWait() time.Duration {
+// defaults returns the values that the agent uses for missing options.
+func (m metadata) defaults() core.AgentOptions {
 	defaults := core.AgentOptions{}
 	for _, p := range m.Parameters {
 		defaults[p.Name] = p.Content.Default
 	}
-	return defaults.Seconds("power_wait", 0)
+	return defaults
 }
 
 // find returns the path of the agent's program.

@@ -30,7 +30,7 @@ func agent(t *testing.T, actions, script string, options map[string]string) *Age
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	return New(core.FenceDevice{Agent: "fence_test", Options: options, Limit: 20 * time.Second}, open)
+	return New(core.FenceDevice{Agent: "fence_test", Options: options, Limit: 20 * time.Second}, open, &Pins{})
 }
 
 func TestStatus(t *testing.T) {
@@ -93,7 +93,7 @@ func TestRedfishIdentity(t *testing.T) {
 	} {
 		got, err := New(core.FenceDevice{Agent: "fence_redfish", Limit: 20 * time.Second, Options: map[string]string{
 			"ip": at.Hostname(), "ipport": at.Port(), "username": "root", "password": "sealed:" + options[0], "ssl_insecure": options[1],
-		}}, open).Identity(t.Context())
+		}}, open, &Pins{}).Identity(t.Context())
 		if err != nil {
 			got = err.Error()
 		}

@@ -49,6 +49,9 @@ func (a *Agent) request(ctx context.Context, s service, path string) (response, 
 		return r, err
 	}
 	r, libraryErr := a.requestByLibrary(ctx, s, path)
+	if errors.Is(libraryErr, ErrCertificate) {
+		return response{}, libraryErr
+	}
 	if libraryErr != nil {
 		return response{}, err
 	}
@@ -89,18 +92,38 @@ func (s service) serves(target *url.URL) bool {
 	return target.Scheme == "https" && strings.EqualFold(net.JoinHostPort(target.Hostname(), port), s.address)
 }
 
+// handshake opens a TLS connection. isPinned means that the caller checks the certificate.
+func handshake(ctx context.Context, address string, isPinned bool) (*tls.Conn, error) {
+	plain, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	host, _, _ := net.SplitHostPort(address)
+	conn := tls.Client(plain, &tls.Config{ServerName: host, InsecureSkipVerify: isPinned, CipherSuites: cipherSuites()}) //nolint:gosec // the pin replaces the CAs
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = plain.Close()
+		return nil, fmt.Errorf("%w: %w", errNeedsLibrary, withoutAddresses(err))
+	}
+	return conn, nil
+}
+
 // exchange sends one request on a connection of its own.
 func (s service) exchange(ctx context.Context, path string) (response, error) {
-	plain, err := (&net.Dialer{}).DialContext(ctx, "tcp", s.address)
+	conn, err := handshake(ctx, s.address, s.verify != nil)
 	if err != nil {
 		return response{}, err
 	}
+	plain := conn.NetConn()
 	defer func() { _ = plain.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = plain.Close() })()
-	host, _, _ := net.SplitHostPort(s.address)
-	conn := tls.Client(plain, &tls.Config{ServerName: host, InsecureSkipVerify: s.insecure, CipherSuites: cipherSuites()}) //nolint:gosec // as the operator has set it
-	if err := conn.HandshakeContext(ctx); err != nil {
-		return response{}, fmt.Errorf("%w: %w", errNeedsLibrary, withoutAddresses(err))
+	if s.verify != nil {
+		seen, err := parseCertificate(conn.ConnectionState().PeerCertificates[0].Raw)
+		if err == nil {
+			err = s.verify(seen)
+		}
+		if err != nil {
+			return response{}, err
+		}
 	}
 	login := base64.StdEncoding.EncodeToString(latin1(s.user + ":" + s.password))
 	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nAccept: application/json\r\nOData-Version: 4.0\r\nConnection: close\r\n\r\n",

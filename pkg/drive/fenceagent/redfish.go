@@ -33,7 +33,8 @@ type link struct {
 type service struct {
 	address        string // host:port
 	user, password string
-	insecure       bool // its certificate is not verified
+	// verify replaces the check of its certificate by the system's CAs. It is nil without the option ssl_insecure.
+	verify func(Certificate) error
 }
 
 // Identity returns the UUID of the system that fence_redfish switches, without dashes, or "" if it has none.
@@ -54,7 +55,7 @@ func (a *Agent) Identity(ctx context.Context) (string, error) {
 // findSystem chooses the system as the agent does: that of the options, or else the last one. It remembers the path,
 // which saves two responses here and in each run of the agent.
 func (a *Agent) findSystem(ctx context.Context, options core.AgentOptions) (resource, error) {
-	s, err := serviceOf(ctx, options)
+	s, err := a.serviceOf(ctx, options)
 	if err != nil {
 		return resource{}, err
 	}
@@ -95,14 +96,17 @@ func (a *Agent) lastSystem(ctx context.Context, s service, rootPath string) (str
 	return systems.Members[len(systems.Members)-1].ID, nil
 }
 
-func serviceOf(ctx context.Context, options core.AgentOptions) (service, error) {
+func (a *Agent) serviceOf(ctx context.Context, options core.AgentOptions) (service, error) {
 	host, port := options.Address()
 	if host == "" {
 		return service{}, errors.New("its options have no ip")
 	}
 	s := service{
-		address: net.JoinHostPort(host, cmp.Or(port, "443")), insecure: options.HasFlag("ssl_insecure"),
-		user: options.Get("username", "login"), password: options.Get("password", "passwd"),
+		address: net.JoinHostPort(host, cmp.Or(port, "443")),
+		user:    options.Get("username", "login"), password: options.Get("password", "passwd"),
+	}
+	if PinName(a.spec) != "" {
+		s.verify = a.verify
 	}
 	script, has := options.Lookup("password_script", "passwd_script")
 	if !has {

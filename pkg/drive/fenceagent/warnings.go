@@ -48,7 +48,7 @@ func (a *Agent) Warnings() []core.DeviceWarning {
 			Next: "make sure that nothing suspends the machine, then add `never_suspended = true` to that fence device",
 		})
 	}
-	return append(list, a.timeoutWarnings()...)
+	return slices.Concat(list, a.timeoutWarnings(), a.pinWarnings())
 }
 
 // timeoutWarnings returns a warning if a whole power-off would take longer than the device's timeout.
@@ -62,7 +62,7 @@ func (a *Agent) timeoutWarnings() []core.DeviceWarning {
 	if a.system != "" {
 		calls = slices.Min(a.readings) * readingsPerRedfishOrder
 	}
-	wait := core.AgentOptions(a.spec.Options).PowerWait(a.metadata.defaultPowerWait())
+	wait := core.AgentOptions(a.spec.Options).PowerWait(a.metadata.defaults().Seconds("power_wait", 0))
 	if calls+wait <= a.spec.Limit {
 		return nil
 	}

@@ -38,7 +38,7 @@ func TestWarnings(t *testing.T) {
 		"a user who only reads":  {options: options{"privlvl": "USER"}, want: "needs the privilege operator"},
 		"off may mean suspended": {agent: "fence_virsh", want: "never_suspended"},
 	} {
-		a := New(core.FenceDevice{Agent: c.agent, Options: c.options, Limit: 10 * s}, open)
+		a := New(core.FenceDevice{Agent: c.agent, Options: c.options, Limit: 10 * s}, open, &Pins{})
 		wait := parameter{Name: "power_wait"}
 		wait.Content.Default = c.defaultWait
 		a.system, a.metadata.Parameters = c.system, []parameter{wait}
@@ -69,7 +69,7 @@ func TestHarmfulOptionsAreNotPassed(t *testing.T) {
 	if on, err := a.IsOn(t.Context()); !on {
 		t.Error(err)
 	}
-	a = New(core.FenceDevice{Agent: "fence_crosslink", Limit: time.Minute}, open)
+	a = New(core.FenceDevice{Agent: "fence_crosslink", Limit: time.Minute}, open, &Pins{})
 	if _, err := a.IsOn(t.Context()); err == nil || !strings.Contains(err.Error(), "only unreachable") {
 		t.Errorf("an agent that only pings: %v", err)
 	}
@@ -119,7 +119,7 @@ func TestPasswordIsNotRedirectedToAnotherService(t *testing.T) {
 	}))
 	defer server.Close()
 	at, _ := url.Parse(server.URL)
-	s := service{address: at.Host, user: "root", password: "hush", insecure: true}
+	s := service{address: at.Host, user: "root", password: "hush", verify: func(Certificate) error { return nil }}
 	if _, err := s.follow(t.Context(), "/away"); err == nil || logins.Load() > 0 || requests.Load() != 1 {
 		t.Errorf("%d logins at the other service, %d requests: %v", logins.Load(), requests.Load(), err)
 	}

@@ -21,6 +21,8 @@ type Own struct {
 	BMCFailing map[core.NodeName]time.Duration `json:",omitempty"`
 	// BMCLoginRefused lists the machines whose BMC has refused the user or the password.
 	BMCLoginRefused []core.NodeName `json:",omitempty"`
+	// ChangedCertificates lists the fence devices that do not show their pinned certificate.
+	ChangedCertificates []ChangedCertificate `json:",omitempty"`
 	// MissingImages lists the services whose RBD image does not exist.
 	MissingImages []core.ServiceName `json:",omitempty"`
 	// Runs contains the state of each service that this node has run.
