@@ -36,7 +36,7 @@ short=(
 	restic                                # a place for backups
 	rsync                                 # keepone adopt copies with it
 	netbase cpio xz-utils                 # the names of protocols for nft, and the tools for an initrd
-	nut-server                            # a UPS
+	nut-server libnss3-tools              # a UPS, and its certificate
 	xfsprogs                              # the other file system
 )
 lab=(
