@@ -101,7 +101,7 @@ func settingsOfOpenNebula(ctx context.Context, c *harness.Cluster) error {
 		inHolder(ctx, c, `sha256sum -c $0 && ! systemctl is-enabled opennebula-gate`, "/run/sums"),
 		c.AwaitSaid(ctx, time.Minute, ask, []string{"doctor"}, "bridge of "+harness.Service, deletes),
 		c.Says(ctx, ask, setup, "Enabled opennebula-gate.service", "Enabled mariadb.service", "Set HOSTNAME", "Set ONEGATE_ENDPOINT", "Set :host to 0.0.0.0",
-			"systemctl restart opennebula-gate", "onehost sync --force"),
+			"systemctl restart opennebula-gate", "Set :keep_empty_bridge to true"),
 		c.Says(ctx, ask, setup, "Everything is already installed"),
 		inHolder(ctx, c, `stat -c '%a %u %g'`+settingsFiles+` | cmp - /run/owners && systemctl show -p MainPID opennebula | cmp - /run/pid`, networkConf),
 		inHolder(ctx, c, `grep -x "HOSTNAME = \"$0\"" /etc/one/oned.conf && sync -f /etc/one`, c.Address),

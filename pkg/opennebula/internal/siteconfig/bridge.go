@@ -29,7 +29,6 @@ const (
 
 	keepBridge = "keep_empty_bridge"
 	whatBridge = "bridge"
-	syncAdvice = "`onehost sync --force` as oneadmin in the container"
 
 	hostCopyTimeout = 8 * time.Second
 	// endMark follows a complete file in the output of a host.
@@ -107,12 +106,12 @@ func (s *Site) checkNetworkConf(ctx context.Context, example oned.Network, nodes
 	}
 	if !isTruthy(lookUp(root, ":"+keepBridge)) {
 		found := bad(whatBridge, "%s. :%s must be true in %s", s.danger(example), keepBridge, networkConf)
-		return []finding{found.withFix(func(ctx context.Context) (string, error) { return s.keepBridges(ctx, text) })}
+		return []finding{found.withFix(func(ctx context.Context) (string, error) { return s.keepBridges(ctx, text, nodes) })}
 	}
-	return s.checkHostCopies(ctx, example, nodes)
+	return s.checkHostCopies(ctx, example, nodes, text)
 }
 
-func (s *Site) keepBridges(ctx context.Context, text string) (string, error) {
+func (s *Site) keepBridges(ctx context.Context, text string, nodes []oned.Host) (string, error) {
 	changed := appendLine(text, ":"+keepBridge+": true")
 	root, _ := parseYAML(networkConf, text) // the check has parsed it
 	if old := lookUp(root, ":"+keepBridge); scalar(old) != "" {
@@ -127,7 +126,60 @@ func (s *Site) keepBridges(ctx context.Context, text string) (string, error) {
 	if err := s.Files.Edit(ctx, networkConf, text, changed); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Set :%s to true in %s, so that OpenNebula deletes no bridge on any host. It takes effect after %s.", keepBridge, networkConf, syncAdvice), nil
+	did := fmt.Sprintf("Set :%s to true in %s, so that OpenNebula deletes no bridge on any host.", keepBridge, networkConf)
+	if len(nodes) == 0 {
+		return did, nil
+	}
+	copied, err := s.copyToNodes(ctx, nodes, changed)
+	if err != nil {
+		copied = fmt.Sprintf("Could not %v.", err)
+	}
+	return did + " " + copied, nil
+}
+
+// copyScript replaces a file in one step.
+const copyScript = `f=%s; mkdir -p "${f%%/*}" && printf %%s %s >"$f.keepone" && mv "$f.keepone" "$f" && echo ` + endMark
+
+// copyToNodes gives the nodes the front-end's OpenNebulaNetwork.conf. `onehost sync` would also publish every other
+// change that an operator has made in the front-end's copy of the drivers.
+func (s *Site) copyToNodes(ctx context.Context, nodes []oned.Host, text string) (string, error) {
+	var copied, failed []string
+	for i, output := range s.runOnNodes(ctx, nodes, fmt.Sprintf(copyScript, shell.Quote(s.hostCopy(ctx)), shell.Quote(text))) {
+		if strings.HasSuffix(output, endMark) {
+			copied = append(copied, nodes[i].Name)
+		} else {
+			failed = append(failed, nodes[i].Name)
+		}
+	}
+	if len(failed) > 0 {
+		return "", fmt.Errorf("copy %s to %s: repeat the setup when the front-end can log in there", path.Base(networkConf), terminal.Names(failed, "and"))
+	}
+	return fmt.Sprintf("Copied %s to %s.", path.Base(networkConf), terminal.Names(copied, "and")), nil
+}
+
+// hostCopy returns the path of OpenNebulaNetwork.conf on a host.
+func (s *Site) hostCopy(ctx context.Context) string {
+	dir := defaultRemoteDir
+	if conf, _, err := s.readConf(ctx, oned.OnedConf); err == nil {
+		dir = cmp.Or(conf.Get("", "SCRIPTS_REMOTE_DIR"), dir)
+	}
+	return path.Join(dir, networkConfInRemotes)
+}
+
+// runOnNodes runs a script on all nodes at once, and returns their outputs. The script prints endMark to show its success.
+func (s *Site) runOnNodes(ctx context.Context, nodes []oned.Host, script string) []string {
+	ctx, cancel := clock.WithTimeout(ctx, hostCopyTimeout)
+	defer cancel()
+	outputs := make([]string, len(nodes))
+	var logins clock.Group
+	for i, node := range nodes {
+		logins.Go(ctx, func(ctx context.Context) {
+			output, _ := s.RunOnHost(ctx, node.Name, script)
+			outputs[i] = strings.TrimSpace(string(output))
+		})
+	}
+	logins.Wait()
+	return outputs
 }
 
 // keepsBridges reports whether the drivers keep empty bridges with this content of OpenNebulaNetwork.conf.
@@ -137,24 +189,12 @@ func keepsBridges(text string) bool {
 }
 
 // checkHostCopies reads the file on the nodes, because the drivers run there with the copy of the last synchronization.
-func (s *Site) checkHostCopies(ctx context.Context, example oned.Network, nodes []oned.Host) []finding {
-	dir := defaultRemoteDir
-	if conf, _, err := s.readConf(ctx, oned.OnedConf); err == nil {
-		dir = cmp.Or(conf.Get("", "SCRIPTS_REMOTE_DIR"), dir)
-	}
+func (s *Site) checkHostCopies(ctx context.Context, example oned.Network, nodes []oned.Host, wanted string) []finding {
 	// A missing file prints nothing, which stands for the drivers' defaults.
-	script := "cat " + shell.Quote(path.Join(dir, networkConfInRemotes)) + " 2>/dev/null; echo " + endMark
-	ctx, cancel := clock.WithTimeout(ctx, hostCopyTimeout)
-	defer cancel()
-	outputs := make([][]byte, len(nodes))
-	var logins clock.Group
-	for i, node := range nodes {
-		logins.Go(ctx, func(ctx context.Context) { outputs[i], _ = s.RunOnHost(ctx, node.Name, script) }) // a failure has no end mark
-	}
-	logins.Wait()
+	outputs := s.runOnNodes(ctx, nodes, "cat "+shell.Quote(s.hostCopy(ctx))+" 2>/dev/null; echo "+endMark)
 	var outdated, unread []string
 	for i, node := range nodes {
-		text, isComplete := strings.CutSuffix(strings.TrimSpace(string(outputs[i])), endMark)
+		text, isComplete := strings.CutSuffix(outputs[i], endMark)
 		if !isComplete {
 			unread = append(unread, node.Name)
 		} else if !keepsBridges(text) {
@@ -163,8 +203,9 @@ func (s *Site) checkHostCopies(ctx context.Context, example oned.Network, nodes 
 	}
 	var found []finding
 	if len(outdated) > 0 {
-		found = append(found, bad(whatBridge, "%s. :%s is true in the front-end, but not yet on %s. Run %s",
-			s.danger(example), keepBridge, terminal.Names(outdated, "and"), syncAdvice))
+		behind := slices.DeleteFunc(slices.Clone(nodes), func(h oned.Host) bool { return !slices.Contains(outdated, h.Name) })
+		problem := bad(whatBridge, "%s. :%s is true in the front-end, but not yet on %s", s.danger(example), keepBridge, terminal.Names(outdated, "and"))
+		found = append(found, problem.withFix(func(ctx context.Context) (string, error) { return s.copyToNodes(ctx, behind, wanted) }))
 	}
 	if len(unread) > 0 {
 		found = append(found, note(whatBridge, ":%s is true in the front-end. It is not checked on %s, where the front-end can't log in", keepBridge, terminal.Names(unread, "and")))

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -25,6 +26,7 @@ awk -v name="$2" '$2 == name { print $1, "STREAM", name; found = 1 } END { exit 
 const (
 	goodOned  = "DB = [ BACKEND = \"mysql\", SERVER = \"localhost\" ]\nHOSTNAME = \"10.0.0.10\"\nONEGATE_ENDPOINT = \"http://10.0.0.10:5030\"\n"
 	stockOned = "DB = [ BACKEND = \"mysql\", SERVER = \"localhost\" ]\n# HOSTNAME = \"name\"\n"
+	hostCopy  = defaultRemoteDir + "/" + networkConfInRemotes // all hosts share it
 	keeping   = ":keep_empty_bridge: true\n"
 )
 
@@ -39,12 +41,12 @@ type cloud struct {
 	datastores []oned.CephDatastore
 	running    oned.Endpoints
 	units      map[string]unit
-	hostCopy   string // OpenNebulaNetwork.conf on the hosts
+	onHost     sync.Mutex
 }
 
 func newCloud(t *testing.T) *cloud {
 	c := &cloud{
-		t: t, root: t.TempDir(), version: "7.0.1", hostCopy: keeping,
+		t: t, root: t.TempDir(), version: "7.0.1",
 		service: core.ServiceSpec{Name: "one", Network: core.NetworkSpec{Bridge: "br0", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.10/24")}}},
 		hosts:   []oned.Host{{Name: "n1", State: oned.HostMonitored}, {Name: "n2", State: oned.HostError}},
 		running: oned.Endpoints{HostName: "10.0.0.10", OneGate: "http://10.0.0.10:5030"},
@@ -60,7 +62,7 @@ func newCloud(t *testing.T) *cloud {
 	}
 	for path, text := range map[string]string{
 		oned.OnedConf: goodOned, oned.MonitorConf: "NETWORK = [\n MONITOR_ADDRESS = \"auto\",\n PORT = 4124\n]\n", gateConf: ":host: 0.0.0.0\n:port: 5030\n",
-		networkConf: keeping, hostsFile: "10.0.0.1 n1\n10.0.0.2 n2\n", kernelHostName: "one\n", "/bin/getent": getent,
+		networkConf: keeping, hostCopy: keeping, hostsFile: "10.0.0.1 n1\n10.0.0.2 n2\n", kernelHostName: "one\n", "/bin/getent": getent,
 	} {
 		c.write(path, text)
 	}
@@ -154,7 +156,11 @@ func (c *cloud) site() *Site {
 			}
 			return nil, errors.New("no such host")
 		},
-		RunOnHost: func(context.Context, string, string) ([]byte, error) { return []byte(c.hostCopy + endMark + "\n"), nil },
+		RunOnHost: func(ctx context.Context, _, script string) ([]byte, error) {
+			c.onHost.Lock()
+			defer c.onHost.Unlock()
+			return exec.CommandContext(ctx, "sh", "-c", strings.ReplaceAll(script, defaultRemoteDir, c.root+defaultRemoteDir)).Output()
+		},
 	}
 }
 
@@ -258,7 +264,6 @@ var kept = map[string]struct {
 	"the network deletes it":        {func(c *cloud) { c.networks[0].Conf = "keep_empty_bridge=No" }, "BAD bridge"},
 	"the last YAML key counts":      {file(networkConf, "\uFEFF:keep_empty_bridge: false\r\n:keep_empty_bridge: yes\r\n"), ""},
 	"invalid YAML":                  {file(networkConf, keeping+"\t:a: ["), "BAD bridge"},
-	"hosts are not synchronized":    {func(c *cloud) { c.hostCopy = ":keep_empty_bridge: false\n" }, "BAD bridge"},
 }
 
 func TestSettingsThatAreKept(t *testing.T) {
@@ -315,6 +320,10 @@ func TestSettingsThatAreCorrected(t *testing.T) {
 		"the default for bridges": {
 			both(file(networkConf, ":keep_empty_bridge: false # mine\n"), func(c *cloud) { c.networks[0].Conf = "keep_empty_bridge = true" }), "BAD bridge", "",
 			networkConf, ":keep_empty_bridge: true # mine\n",
+		},
+		"the hosts have an old copy": {change: file(hostCopy, ":keep_empty_bridge: false\n"), before: "BAD bridge"},
+		"the front-end and the hosts have the default": {
+			both(file(hostCopy, ""), file(networkConf, "# it's $HOME, 100%\n")), "BAD bridge", "", networkConf, "# it's $HOME, 100%\n" + keeping,
 		},
 		"a key that is not a symbol": {file(networkConf, "keep_empty_bridge: true"), "BAD bridge", "", networkConf, "keep_empty_bridge: true\n" + keeping},
 	} {
