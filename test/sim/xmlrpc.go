@@ -93,6 +93,8 @@ func (d *daemon) respond(method string, args callArgs) (string, error) {
 		return "<CLUSTER_POOL></CLUSTER_POOL>", nil
 	case "one.vmgrouppool.info":
 		return "<VM_GROUP_POOL></VM_GROUP_POOL>", nil
+	case "one.vdcpool.info":
+		return "<VDC_POOL></VDC_POOL>", nil
 	case "one.user.info":
 		return "<USER><GROUPS><ID>0</ID></GROUPS></USER>", nil
 	case "one.system.config":
@@ -119,6 +121,9 @@ func (c *cloud) respond(method string, args callArgs) (string, error) {
 	case "one.vm.action":
 		return "", c.act(c.vms[args.number(1)], args[0])
 	case "one.vm.migrate":
+		if args[2] == "1" {
+			return "", c.migrateOnRequest(c.vms[args.number(0)], c.hosts[args.number(1)])
+		}
 		return "", c.migrate(c.vms[args.number(0)], c.hosts[args.number(1)])
 	case "one.vm.recover":
 		return "", c.recoverVM(c.vms[args.number(0)], oned.Recovery(args.number(1)))
@@ -219,4 +224,19 @@ func (g *guest) xml() string {
 			seconds(p.Start), seconds(p.Prolog), seconds(p.Run), seconds(p.RunEnd))
 	}
 	return "<VM>" + b.String() + "</HISTORY_RECORDS></VM>"
+}
+
+// migrateOnRequest carries out a live one.vm.migrate. Like OpenNebula, it starts a VM in the state UNKNOWN on the new host.
+func (c *cloud) migrateOnRequest(g *guest, to *cloudHost) error {
+	if g.d.State != oned.StateActive || g.d.LCM != oned.LCMRunning || c.hostOf(g) == to {
+		return c.migrate(g, to)
+	}
+	if err := g.permits(oned.LockAdmin); err != nil {
+		return err
+	}
+	if c.offer(to).Free.Memory < guestMemory {
+		return refuse("not enough memory on %s", to.n.name)
+	}
+	c.migrateLive(g, to)
+	return nil
 }

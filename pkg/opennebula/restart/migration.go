@@ -40,8 +40,7 @@ func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 		if machine == node {
 			source = h
 		}
-		// OpenNebula needs a moment to learn the state and the size of a node that has just rebooted.
-		if h.State == oned.HostInit || (h.State.Failed() && spec.Node(machine) != nil) {
+		if isReturning(spec, offer) {
 			h.State = oned.HostMonitored
 			h.Free = oned.Size{Memory: math.MaxInt64, CPU: math.MaxInt64}
 		}

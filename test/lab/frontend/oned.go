@@ -187,6 +187,7 @@ func (o *oned) methods() map[string]func(methodCall) (any, error) {
 			return "<CLUSTER_POOL><CLUSTER><ID>0</ID><TEMPLATE/></CLUSTER></CLUSTER_POOL>", nil
 		},
 		"one.vmgrouppool.info": func(methodCall) (any, error) { return c.groups(), nil },
+		"one.vdcpool.info":     func(methodCall) (any, error) { return "<VDC_POOL></VDC_POOL>", nil },
 		"one.vm.action":        c.actOnGuest,
 		"one.vm.recover":       c.recoverGuest,
 		"one.hookpool.info":    func(methodCall) (any, error) { return o.pool("HOOK", c.hookList()), nil },

@@ -164,7 +164,7 @@ func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder
 	return guestCount{len(guests), guestNames(guests)}, err
 }
 
-// evacuation makes OpenNebula migrate the VMs of one node, as `onehost flush` does, and waits for the migrations.
+// evacuation makes OpenNebula migrate the VMs of one node, and waits for the migrations.
 type evacuation struct {
 	server  *Server
 	client  *oned.Client
@@ -274,7 +274,7 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 			return opennebula.GuestsMoved{Moved: max(0, all-len(guests)), Left: e.reasons(ctx, guests)}, nil
 		}
 		e.noteMigrations(guests, now)
-		e.resched(ctx, guests)
+		e.migrate(ctx, guests, say)
 		say(fmt.Sprintf("%s left on %s: %s", phrase.Count(len(guests), "virtual machine"), e.node, guestNames(guests)))
 		if err := clock.Pause(ctx, max(guestsEvery, access.RestFactor*took)); err != nil {
 			return opennebula.GuestsMoved{}, fmt.Errorf("OpenNebula continues to migrate the virtual machines: %w", context.Cause(ctx))
@@ -294,20 +294,6 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 			e.hasMoved = true
 		}
 		all, guests = max(all, len(next)), next
-	}
-}
-
-// resched asks the scheduler to move the running VMs. It repeats the request if a migration has failed.
-func (e *evacuation) resched(ctx context.Context, guests []guest) {
-	for _, g := range guests {
-		e.noteOldMessage(ctx, g.ID)
-		if g.LCM != oned.LCMRunning || g.Resched || clock.Since(ctx, e.asked[g.ID]) < time.Minute {
-			continue
-		}
-		e.asked[g.ID] = clock.Now(ctx)
-		if err := e.client.Act(ctx, g.ID, "resched"); err != nil {
-			e.server.Log.Warn("migrate a virtual machine", "vm", g.ID, "node", string(e.node), "err", err)
-		}
 	}
 }
 

@@ -275,9 +275,9 @@ func TestEvacuationWaitsWhileVMsMove(t *testing.T) {
 	}
 }
 
-// TestWhichVMsAreRescheduled: OpenNebula accepts the order only for a running VM, and a refused one is not repeated in
+// TestWhichVMsAreMigrated: OpenNebula accepts the order only for a running VM, and a refused one is not repeated in
 // each round.
-func TestWhichVMsAreRescheduled(t *testing.T) {
+func TestWhichVMsAreMigrated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		log := accesstest.CaptureLog(s.Daemon)
@@ -286,9 +286,9 @@ func TestWhichVMsAreRescheduled(t *testing.T) {
 		cloud.Add(3, oned.LCMRunning).Pinned = "no capacity"
 		cloud.Add(3, oned.LCMRunning).Lock = oned.LockUse
 		accesstest.Must(evacuate(t.Context(), s, 70*time.Second))
-		accesstest.Expect(t, cloud.Taken(), nil, "vm.action resched 2", "vm.action resched 3", "vm.action resched 3")
-		if log.Warnings() != 2 {
-			t.Errorf("%d warnings for two refusals", log.Warnings())
+		accesstest.Expect(t, cloud.Taken(), nil, "vm.migrate 2 2 1 1 -1 0", "vm.migrate 3 2 1 1 -1 0", "vm.action resched 2", "vm.migrate 3 2 1 1 -1 0")
+		if log.Warnings() != 3 {
+			t.Errorf("%d warnings for three refusals", log.Warnings())
 		}
 	})
 }
@@ -300,7 +300,7 @@ func TestLockedVMIsTriedOnce(t *testing.T) {
 		cloud.Host(3).State = oned.HostDisabled
 		cloud.Add(3, oned.LCMRunning).Lock = oned.LockAdmin
 		accesstest.Must(evacuate(t.Context(), s, time.Hour))
-		accesstest.Expect(t, cloud.Taken(), nil, "vm.action resched 1")
+		accesstest.Expect(t, cloud.Taken(), nil, "vm.migrate 1 2 1 1 -1 0")
 	})
 }
 
@@ -340,6 +340,7 @@ func TestRemovedMessageDoesNotHideAStuckVM(t *testing.T) {
 		vm := cloud.Add(3, oned.LCMRunning)
 		vm.Failure = "a snapshot has failed"
 		e := newEvacuation(s)
+		e.live[vm.ID] = liveImpossible
 		e.noteOldMessage(t.Context(), vm.ID)
 		cloud.Change(func() { vm.Failure = "" })
 		time.Sleep(stuckGuests + time.Second)

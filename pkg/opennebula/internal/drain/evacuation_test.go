@@ -54,7 +54,7 @@ func TestDrainGuests(t *testing.T) {
 		if got, want := cloud.Where(), "n2 RUNNING, n2 RUNNING, n2 RUNNING"; got != want {
 			t.Errorf("VMs at the end: %s", got) // a power-off before that would interrupt a migration
 		}
-		want := []string{`host.update 3 KEEPONE_DRAINED="yes" 1`, "host.status 3 1", "vm.action resched 1", "vm.action resched 3"}
+		want := []string{`host.update 3 KEEPONE_DRAINED="yes" 1`, "host.status 3 1", "vm.migrate 1 2 1 1 -1 0", "vm.migrate 3 2 1 1 -1 0"}
 		if got := cloud.Taken(); !reflect.DeepEqual(got, want) {
 			t.Errorf("did %q, want %q", got, want)
 		}

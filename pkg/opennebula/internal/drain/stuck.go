@@ -26,8 +26,10 @@ const schedulerRounds = 35 * time.Second
 
 // evacuationRecord is what has happened in an evacuation so far.
 type evacuationRecord struct {
-	progress  time.Time         // when a VM moved last, or the start of the evacuation
-	hasMoved  bool              // some VM has
+	progress  time.Time // when a VM moved last, or the start of the evacuation
+	hasMoved  bool      // some VM has
+	live      map[int]liveState
+	planned   map[int]time.Time // when a host was last searched for a VM
 	asked     map[int]time.Time // when the scheduler was asked to move a VM
 	migrating map[int]time.Time // since when a VM is being migrated
 	// oldMessage is the message that a VM had at the start of the evacuation. OpenNebula keeps a VM's last error until
@@ -76,7 +78,10 @@ func (r *evacuationRecords) take(key evacuationKey, now time.Time) *evacuationRe
 	if record != nil && now.Sub(record.paused) < continueWithin {
 		return record
 	}
-	return &evacuationRecord{progress: now, asked: map[int]time.Time{}, migrating: map[int]time.Time{}, oldMessage: map[int]string{}}
+	return &evacuationRecord{
+		progress: now, live: map[int]liveState{}, planned: map[int]time.Time{}, asked: map[int]time.Time{},
+		migrating: map[int]time.Time{}, oldMessage: map[int]string{},
+	}
 }
 
 // keep stores a record for the next request.
@@ -152,12 +157,16 @@ func (e *evacuation) whyStuck(ctx context.Context, g guest) string {
 	hasFailed := strings.HasSuffix(state, "_FAILURE")
 	stalled := clock.Since(ctx, e.progress)
 	switch {
+	case g.LCM == oned.LCMRunning && e.live[g.ID] == liveStarted: // the scheduler has not had its turn yet
+		return ""
 	case g.Resched && e.hasMoved && stalled < schedulerRounds: // the scheduler also reports the VMs that wait for its next round
 		return ""
 	case d.Message != "" && hasFailed, d.Message != "" && noted && d.Message != old:
 		return d.Message
 	case stalled <= stuckGuests && !hasFailed:
 		return ""
+	case g.LCM == oned.LCMRunning && e.live[g.ID] == liveDue && !g.Resched:
+		return "keepone could not read the hosts and VDCs of OpenNebula. Its log on the front-end's node has the error"
 	case g.LCM != oned.LCMRunning:
 		return "OpenNebula does not migrate a VM in state " + state
 	}

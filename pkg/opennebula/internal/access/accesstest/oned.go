@@ -67,6 +67,7 @@ type Oned struct {
 	Mu         sync.Mutex
 	Hosts      []*Host
 	VMs        []*VM
+	VDCs       string   // <VDC> elements
 	Networks   string   // <VNET> elements
 	orders     []string // every call that changes something
 	Mute       bool     // it accepts connections, and does not answer
@@ -109,6 +110,7 @@ type VM struct {
 	Polled         time.Time // its newest data; zero: that of its host
 	Resched        bool
 	Pinned         string // why the scheduler finds no host for it
+	FailsLive      bool   // its live migration is accepted, and then fails
 	Failure        string // its last error, which stays
 	Lock           oned.Lock
 	run            time.Time
@@ -178,6 +180,29 @@ func (o *Oned) migrate(vm *VM, now time.Time) {
 	})
 }
 
+// migrateLive moves a running VM to a host that the caller has chosen.
+func (o *Oned) migrateLive(vm *VM, to *Host, isLive bool) (payload, refusal string) {
+	switch {
+	case vm.Lock != oned.Unlocked:
+		return "", "VM is locked"
+	case !isLive || vm.LCM != oned.LCMRunning:
+		return "", "unexpected migration in state " + oned.StateName(vm.State, vm.LCM)
+	case vm.Pinned != "":
+		return "", vm.Pinned
+	}
+	from, now := o.Host(vm.Host), time.Now()
+	vm.Resched, vm.Before, vm.Host, vm.LCM = false, vm.Host, to.ID, LCMMigrate
+	from.Counting = append(from.Counting, vm.ID)
+	vm.next(now, func() {
+		from.Counting = slices.DeleteFunc(from.Counting, func(id int) bool { return id == vm.ID })
+		vm.LCM, vm.run = oned.LCMRunning, now
+		if vm.FailsLive {
+			vm.Before, vm.Host, vm.Failure = 0, from.ID, "Unsafe migration"
+		}
+	})
+	return "1", ""
+}
+
 func (v *VM) next(now time.Time, then func()) { v.At, v.Then = now.Add(stepTakes), then }
 
 func (o *Oned) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -186,6 +211,7 @@ func (o *Oned) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Params []struct {
 			String string `xml:"string"`
 			Int    string `xml:"i4"`
+			Bool   string `xml:"boolean"`
 		} `xml:"params>param>value"`
 	}
 	if err := xml.NewDecoder(r.Body).Decode(&call); err != nil {
@@ -194,7 +220,7 @@ func (o *Oned) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var arguments []string
 	for _, p := range call.Params[1:] {
-		arguments = append(arguments, p.String+p.Int)
+		arguments = append(arguments, p.String+p.Int+p.Bool)
 	}
 	o.Mu.Lock()
 	if o.Mute {
@@ -270,6 +296,12 @@ func (o *Oned) answer(method string, arguments []string) (payload, refusal strin
 		return "<VM_POOL>" + payload + "</VM_POOL>", ""
 	case "one.clusterpool.info":
 		return "<CLUSTER_POOL></CLUSTER_POOL>", ""
+	case "one.vmgrouppool.info":
+		return "<VM_GROUP_POOL></VM_GROUP_POOL>", ""
+	case "one.vdcpool.info":
+		return "<VDC_POOL>" + o.VDCs + "</VDC_POOL>", ""
+	case "one.system.version":
+		return "7.4.0", ""
 	case "one.vnpool.info":
 		return "<VNET_POOL>" + o.Networks + "</VNET_POOL>", ""
 	case "one.datastorepool.info":
@@ -317,6 +349,8 @@ func (o *Oned) answer(method string, arguments []string) (payload, refusal strin
 		o.Hooks[number(0)] = ""
 	case "one.vm.action":
 		return o.act(o.VMs[number(1)-1], arguments[0])
+	case "one.vm.migrate":
+		return o.migrateLive(o.VMs[number(0)-1], o.Host(number(1)), arguments[2] == "1")
 	case "one.vm.recover":
 		o.recover(o.VMs[number(0)-1], arguments[1])
 	default:
