@@ -32,7 +32,9 @@ func openNebulaSetupCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "setup SERVICE",
 		Short: "Enable VM restarts, the host hook and the fast start",
-		Long: "Run it once the front-end is running, and again after each upgrade of OpenNebula. It configures four things.\n\n" +
+		Long: "keepone runs the setup by itself when OpenNebula first responds, and repeats it when the cloud changes, unless the cluster " +
+			"document has auto_setup = false. In a cluster that was created before version 0.6, and after --remove, run it once by hand. " +
+			"It configures four things.\n\n" +
 			"VM restarts: when a node is proven to be off, keepone starts its VMs on other hosts within seconds. keepone powers off " +
 			"a node with VMs that has been silent for guests_after. With restart_by = \"hook\" in the cluster document, both are " +
 			"left to OpenNebula. If this node has Ceph's admin key, the command also permits keepone to read the pools of the " +

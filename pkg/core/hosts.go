@@ -99,6 +99,8 @@ type GuestsSpec struct {
 	NoStorageFence bool `json:",omitempty"`
 	// NoCrashRestart means that a VM whose process dies on a healthy host is only reported.
 	NoCrashRestart bool `json:",omitempty"`
+	// NoAutoSetup means that only an operator runs the setup of the front-end.
+	NoAutoSetup bool `json:",omitempty"`
 }
 
 // The defaults of GuestsSpec.
@@ -143,12 +145,6 @@ func (g GuestsSpec) WithDefaults() GuestsSpec {
 	g.After = cmp.Or(g.After, DefaultGuestsAfter)
 	g.StartsPerHost = cmp.Or(g.StartsPerHost, DefaultStartsPerHost)
 	return g
-}
-
-// IsFrontEnd reports whether the service is a front-end of OpenNebula: it has a probe of oned. Only its
-// container may ask keepone to fence hosts.
-func (s ServiceSpec) IsFrontEnd() bool {
-	return slices.ContainsFunc(s.Probes, func(p ProbeSpec) bool { return p.Kind == "opennebula" || p.Kind == "raftstatus" })
 }
 
 // Software returns a name for the software in the service's container, for messages. Phases.Probe is its start time.

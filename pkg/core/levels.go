@@ -275,6 +275,7 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"StartsPerHost":  levelGuests,
 		"NoStorageFence": levelStorageFence,
 		"NoCrashRestart": levelPatience,
+		"NoAutoSetup":    levelSafeDefaults,
 	},
 }
 
@@ -287,6 +288,7 @@ func levelOfSpec(s Spec) int {
 		levelIf(s.sealsPlaces(), levelBackupSecrets),
 		levelIf(s.usesSCSINames(), levelSCSINames),
 		levelIf(s.usesAutoMapper(), levelHostSettings),
+		levelIf(s.usesContainerLogin(), levelSafeDefaults),
 		levelIf(s.PowerOn && s.Manager == ManagerPacemaker, levelPatience),
 		levelIf(s.Power != nil && s.Manager == ManagerPacemaker, levelPatience),
 	)

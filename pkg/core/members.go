@@ -30,6 +30,9 @@ func (c Init) apply(n *nextState) error {
 	n.Cluster = c.Cluster
 	n.Spec = c.Spec
 	n.Level = c.Level
+	if c.Level >= levelSafeDefaults {
+		n.FoundedAtLevel = c.Level
+	}
 	n.Document = c.Document
 	n.Document.Version = 1
 	n.Nodes, n.Services = map[NodeName]Node{}, map[ServiceName]Service{}

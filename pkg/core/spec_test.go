@@ -77,22 +77,21 @@ func TestProbesAreSplitByAction(t *testing.T) {
 	}
 }
 
-// Only a front-end may have hosts fenced, and only one with a login can be compared after a rollback.
+// Only a front-end may have hosts fenced.
 func TestFrontEndIsKnownByItsProbes(t *testing.T) {
 	for name, c := range map[string]struct {
 		probe    ProbeSpec
 		software string
 		login    bool
 	}{
-		"with a login":       {ProbeSpec{Kind: "opennebula", User: "u", Password: "p"}, "OpenNebula", true},
-		"without a user":     {ProbeSpec{Kind: "opennebula", Password: "p"}, "OpenNebula", false},
-		"without a password": {ProbeSpec{Kind: "opennebula", User: "u"}, "OpenNebula", false},
-		"Raft status":        {ProbeSpec{Kind: "raftstatus"}, "OpenNebula", false},
-		"a web server":       {ProbeSpec{Kind: "http", User: "u", Password: "p"}, "the service", false},
+		"with a login":   {ProbeSpec{Kind: "opennebula", User: "u", Password: "p"}, "OpenNebula", true},
+		"without a user": {ProbeSpec{Kind: "opennebula"}, "OpenNebula", true},
+		"Raft status":    {ProbeSpec{Kind: "raftstatus"}, "OpenNebula", false},
+		"a web server":   {ProbeSpec{Kind: "http", User: "u", Password: "p"}, "the service", false},
 	} {
 		spec := Spec{Services: []ServiceSpec{{Name: "one", Probes: []ProbeSpec{c.probe}}}}
-		if spec.Software("one") != c.software || spec.Services[0].hasLogin() != c.login {
-			t.Errorf("%s: runs %s, login %t", name, spec.Software("one"), spec.Services[0].hasLogin())
+		if spec.Software("one") != c.software || spec.Services[0].HasLogin() != c.login {
+			t.Errorf("%s: runs %s, login %t", name, spec.Software("one"), spec.Services[0].HasLogin())
 		}
 		if got := spec.Software("removed"); got != "the service" {
 			t.Errorf("a removed service runs %s", got)

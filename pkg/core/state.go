@@ -8,18 +8,20 @@ type State struct {
 	Cluster string // cluster ID
 	// level that every member knows, see LevelOf; 0: created before there were levels, and not
 	// finalised since
-	Level       int  `json:",omitempty"`
-	Now         Time // the highest Entry.At so far
-	Spec        Spec
-	Document    Document
-	Nodes       map[NodeName]Node
-	Services    map[ServiceName]Service
-	Fences      []Fence    // open ones and the newest closed ones, oldest first
-	Requests    []Request  // open ones and the newest closed ones, oldest first
-	PowerOffs   []PowerOff `json:",omitempty"` // of the last hour, oldest first
-	Maintenance Maintenance
-	Tokens      map[string]Token
-	History     []Event // limited, oldest first
+	Level int `json:",omitempty"`
+	// FoundedAtLevel is the level with which the cluster was created, or 0 if that was below levelSafeDefaults.
+	FoundedAtLevel int  `json:",omitempty"`
+	Now            Time // the highest Entry.At so far
+	Spec           Spec
+	Document       Document
+	Nodes          map[NodeName]Node
+	Services       map[ServiceName]Service
+	Fences         []Fence    // open ones and the newest closed ones, oldest first
+	Requests       []Request  // open ones and the newest closed ones, oldest first
+	PowerOffs      []PowerOff `json:",omitempty"` // of the last hour, oldest first
+	Maintenance    Maintenance
+	Tokens         map[string]Token
+	History        []Event // limited, oldest first
 	// only below level 15, see before_tables.go
 	Deliveries map[string]Delivery `json:",omitempty"`
 	WebTokens  map[string]WebToken `json:",omitempty"`

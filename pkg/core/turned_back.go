@@ -43,20 +43,23 @@ func errNotCompared(service ServiceName) error {
 		"`keepone opennebula reconcile %[1]s` shows what has to be compared first: %w", service, ErrRefused)
 }
 
-// hasLogin reports whether keepone can log in to OpenNebula in the service.
-func (s ServiceSpec) hasLogin() bool {
-	return slices.ContainsFunc(s.Probes, func(p ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" && p.Password != "" })
+// comparesAfterRevert reports whether the database of a service is compared with the running VMs after a revert.
+func (s *State) comparesAfterRevert(spec ServiceSpec) bool {
+	if s.Level >= levelSafeDefaults {
+		return spec.mayBeFrontEnd() // I3: a restore can bring OpenNebula into a service that has never run it
+	}
+	hasPassword := func(p ProbeSpec) bool { return p.LogsIn() && p.User != "" && p.Password != "" }
+	return s.Level >= levelRollbackRecords && slices.ContainsFunc(spec.Probes, hasPassword)
 }
 
-// turnBack marks a front-end's volume as reverted, if keepone can log in to compare its database. Other services
-// manage nothing outside their volume.
+// turnBack marks a front-end's volume as reverted. Other services manage nothing outside their volume.
 func (n *nextState) turnBack(name ServiceName, cause TurnCause) {
 	spec := n.Spec.Service(name)
 	svc, known := n.Services[name]
 	if !known || spec == nil {
 		return
 	}
-	if n.Level >= levelRollbackRecords && spec.hasLogin() {
+	if n.comparesAfterRevert(*spec) {
 		svc.TurnedBack = TurnedBack{Cause: cause, At: n.Now, Epoch: svc.Epoch}
 		n.putService(svc)
 	}

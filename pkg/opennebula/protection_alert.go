@@ -3,7 +3,6 @@ package opennebula
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -20,19 +19,21 @@ var ProtectionAlert = report.Alert{Kind: KindUnprotected, Title: "VMs are not pr
 // ProtectionAdvice is what to do about VMs that are not protected.
 const ProtectionAdvice = "`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template"
 
-// NeedsSetup reports whether keepone could restart the VMs of a front-end, and is meant to, but `keepone opennebula setup`
-// has not run in this cluster. That is also the case after a restore into a new cluster.
-func NeedsSetup(s *core.State, service core.ServiceName) bool {
-	spec := s.Spec.Service(service)
-	_, restarts := Restarts(s, service)
-	// The State of a status has no passwords.
-	hasUser := func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" }
-	shouldRestart := spec != nil && !spec.Guests.ByHook
-	return shouldRestart && !restarts && slices.ContainsFunc(spec.Probes, hasUser)
-}
-
 func checkProtection(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {
 	for _, summary := range Protections.Of(s.Extra) {
+		if isLeftUnprotected(&snapshot.State, summary) {
+			list.Report(report.RankAtRisk, report.Finding{
+				Kind: KindUnprotected, Subject: report.AboutService(summary.Service), Variant: KindUnprotected,
+				Title:  report.Complete("No VM is protected"),
+				Cause:  "keepone's setup has not run in OpenNebula",
+				Effect: "keepone restarts no VM if its host fails",
+				Steps: []string{
+					protectionAdvice(&snapshot.State, summary),
+					"If you have your own automation for that, set restart_by = \"hook\" under [service.opennebula]",
+				},
+			})
+			continue
+		}
 		if summary.AtRisk == 0 {
 			continue
 		}
@@ -44,6 +45,17 @@ func checkProtection(snapshot op.Snapshot, s report.Status, list *report.Problem
 		})
 	}
 	return true
+}
+
+// isLeftUnprotected reports whether a front-end waits for its setup. One without VMs counts too, unless keepone is about to
+// run the setup, or the cluster document declines that.
+func isLeftUnprotected(s *core.State, summary ProtectionSummary) bool {
+	service := core.ServiceName(summary.Service)
+	if !NeedsSetup(s, service) {
+		return false
+	}
+	isDecided := KeepsSetUp(s, service) || s.Spec.Service(service).Guests.NoAutoSetup
+	return summary.AtRisk > 0 || (s.Level >= core.LevelSafeDefaults && !isDecided)
 }
 
 func protectionAdvice(s *core.State, summary ProtectionSummary) string {

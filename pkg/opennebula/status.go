@@ -34,6 +34,7 @@ var Status = report.Feature{
 func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 	lossProblems(snapshot, s, list)
 	stoppedProblems(snapshot, list)
+	autoSetupProblems(snapshot, list)
 	for _, svc := range s.Services {
 		own := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra
 		name := core.ServiceName(svc.Name)

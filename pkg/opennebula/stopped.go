@@ -46,12 +46,7 @@ func StoppedOf(s *core.State, service core.ServiceName) Stopped {
 // MayHaveVMs reports whether a service is a front-end that has run before, and to which keepone can log in.
 func MayHaveVMs(s *core.State, service core.ServiceName) bool {
 	spec := s.Spec.Service(service)
-	return spec != nil && s.Services[service].Epoch != 0 && slices.ContainsFunc(spec.Probes, IsLogin)
-}
-
-// IsLogin reports whether a probe contains a login to OpenNebula.
-func IsLogin(p core.ProbeSpec) bool {
-	return p.Kind == "opennebula" && p.User != "" && p.Password != ""
+	return spec != nil && s.Services[service].Epoch != 0 && spec.HasLogin()
 }
 
 // All returns the VMs of VMs and of OnNodes.

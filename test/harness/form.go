@@ -54,6 +54,7 @@ func Planned(l *lab.Lab, edits ...Edit) *Cluster {
 // Found creates the cluster on the first node. Its document names all nodes.
 func Found(ctx context.Context, l *lab.Lab, edits ...Edit) (*Cluster, error) {
 	c := Planned(l, edits...)
+	c.DeclineAutoSetup()
 	for _, n := range c.Nodes() {
 		if err := Write(n, NodeFile, c.NodeFileText(n)); err != nil {
 			return nil, err
@@ -166,3 +167,16 @@ func (c *Cluster) JoinsNow(ctx context.Context, n *lab.Node) error {
 }
 
 const DataDir = "/var/lib/keepone"
+
+// DeclineAutoSetup leaves `keepone opennebula setup` to the case, unless its document decides that. Earlier releases lack
+// the setting.
+func (c *Cluster) DeclineAutoSetup() {
+	const table, key = "[service.opennebula]\n", "auto_setup = false\n"
+	switch {
+	case c.BeginsWithOlderPrograms() || strings.Contains(c.Document, "auto_setup"):
+	case strings.Contains(c.Document, table):
+		c.Document = strings.Replace(c.Document, table, table+key, 1)
+	default:
+		c.Document = strings.Replace(c.Document, "[service.volume]", table+key+"[service.volume]", 1)
+	}
+}

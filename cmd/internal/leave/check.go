@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -55,8 +54,7 @@ func (d *departure) hasEntries() bool {
 
 // removesHooks reports whether the service is a front-end from which keepone is to remove itself.
 func (d *departure) removesHooks(s *core.State) bool {
-	hasUser := func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" } // a snapshot has no passwords
-	return !d.KeepHooks && slices.ContainsFunc(s.Spec.Service(d.Service).Probes, hasUser)
+	return !d.KeepHooks && s.Spec.Service(d.Service).HasLogin()
 }
 
 // checkCloud refuses while a host is cut off from Ceph, because only keepone can release it safely.

@@ -33,7 +33,7 @@ func TestProbeProblems(t *testing.T) {
 		"under Pacemaker":     {probe: refused, of: "a", change: func(l *op.Snapshot) { l.State.Spec.Manager = core.ManagerPacemaker }, text: dead, next: "Pacemaker's monitor"},
 		"it only warns":       {probe: with(func(p *core.FailedProbe) { p.WarnOnly = true }), of: "a", text: dead, next: "not restarted for this probe"},
 		"its unit is started": {probe: with(func(p *core.FailedProbe) { p.WaitsForUnit = "opennebula.service" }), of: "a", text: dead, next: "stopping or starting opennebula.service"},
-		"a refused login":     {probe: with(func(p *core.FailedProbe) { p.Cause = core.ProbeLogin }), of: "a", text: "can't log in: connection refused", next: "keepone secret set --service front"},
+		"a refused login":     {probe: with(func(p *core.FailedProbe) { p.Cause = core.ProbeLogin }), of: "a", text: "can't log in: connection refused", next: "keepone service shell front"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			snapshot := reporttest.Healthy()

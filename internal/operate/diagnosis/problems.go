@@ -338,7 +338,7 @@ func (b builder) probeProblems(svc Service, list *Problems) {
 func (b builder) probeAdvice(svc Service, p core.FailedProbe) (steps []string, wait bool) {
 	switch {
 	case p.Cause == core.ProbeLogin:
-		return []string{"set the right password: `keepone secret set --service " + svc.Name + "`. The service is not restarted for this"}, false
+		return []string{"correct the login in the container: `keepone service shell " + svc.Name + "`. The service is not restarted for this"}, false
 	case p.WarnOnly:
 		return []string{"repair it in the container. The service is not restarted for this probe"}, false
 	case b.state.Maintenance.On:

@@ -171,8 +171,7 @@ func checkPasswords(doc document, opts Options) {
 	for _, service := range doc.services {
 		for i, at := range service.at.list("probe") {
 			probe := service.Probes[i]
-			logsIn := probe.User != "" || probe.Password != "" || probe.Kind == "opennebula"
-			if logsIn {
+			if probe.User != "" || probe.Password != "" {
 				check(at, probe.Password, fmt.Sprintf("the %s probe of service %s", probe.Kind, service.Name))
 				if probe.User == "" {
 					at.problem("user", fmt.Sprintf("the %s probe of service %s has no user", probe.Kind, service.Name))

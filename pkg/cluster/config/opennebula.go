@@ -9,6 +9,13 @@ import (
 
 var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebula", diffPrefix: "opennebula: ", settings: []setting[core.ServiceSpec]{
 	{
+		key: "auto_setup", kind: kindBool, example: "false",
+		about: "Run `keepone opennebula setup` when OpenNebula first responds, and again when its version, hosts, networks or Ceph pools change. " +
+			"A cluster that was created before version 0.6 begins that after an operator has run the setup",
+		value:  func(s core.ServiceSpec) any { return !s.Guests.NoAutoSetup },
+		effect: EffectAtOnce,
+	},
+	{
 		key: "reconcile", kind: kindString, example: `"auto"`,
 		about:  "After a failover of the front-end, `\"report\"` lists what needs repair in OpenNebula, and `\"auto\"` repairs it",
 		value:  func(s core.ServiceSpec) any { return formatReconcile(s.Reconcile) },
@@ -17,7 +24,7 @@ var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebul
 	{
 		key: "restart_by", kind: kindString, example: `"hook"`,
 		about: "What restarts the VMs of a failed host: `\"keepone\"` within seconds, " +
-			"or OpenNebula's host `\"hook\"` within minutes. Both need `keepone opennebula setup`",
+			"or OpenNebula's host `\"hook\"` within minutes. Both need the setup",
 		value:  func(s core.ServiceSpec) any { return formatRestartBy(s.Guests) },
 		effect: EffectAtOnce,
 	},
@@ -97,6 +104,7 @@ func readGuests(s section) (g core.GuestsSpec) {
 	g.StartsPerHost = s.number("starts_per_host", 0, 1, maxStartsPerHost)
 	g.NoStorageFence = !s.booleanOr("storage_fence", true)
 	g.NoCrashRestart = !s.booleanOr("restart_crashed", true)
+	g.NoAutoSetup = !s.booleanOr("auto_setup", true)
 	return g
 }
 

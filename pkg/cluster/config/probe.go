@@ -14,7 +14,6 @@ import (
 const (
 	defaultProbeInterval = 2 * time.Second
 	defaultProbeTimeout  = 2 * time.Second
-	opennebulaPort       = 2633
 )
 
 var probeSettings = settingTable[core.ProbeSpec]{name: "service.probe", settings: []setting[core.ProbeSpec]{
@@ -45,7 +44,7 @@ var probeSettings = settingTable[core.ProbeSpec]{name: "service.probe", settings
 	},
 	{
 		key: "user", kind: kindString, byDefault: isNone, example: `"oneadmin"`,
-		about:  "User for `opennebula` and `raftstatus`",
+		about:  "User for `opennebula` and `raftstatus`. Without it, or if OpenNebula refuses it, keepone uses oneadmin's login from the container",
 		value:  func(p core.ProbeSpec) any { return p.User },
 		effect: summarized,
 	},
@@ -100,7 +99,7 @@ func readProbe(s section) core.ProbeSpec {
 	}
 	port := 0
 	if probe.Kind == "opennebula" || probe.Kind == "raftstatus" {
-		port = opennebulaPort
+		port = core.OpenNebulaPort
 	}
 	probe.Port = s.number("port", port, 1, 65535)
 	switch {

@@ -28,7 +28,9 @@ type Options struct {
 	Host netip.Addr // the front-end's address
 	Port int        // 0: 2633
 	Path string     // empty: /RPC2
-	User string
+	User string     // empty: only Login is used
+	// Login finds the login in the front-end if oned refuses User. It may be nil.
+	Login *xmlrpc.Login
 	// Password in clear text. It never appears in an error.
 	Password    string
 	Dial        Dial // nil: over the network of this process
@@ -51,6 +53,7 @@ const (
 // Client calls oned. It keeps no connection.
 type Client struct {
 	session, user string
+	login         *xmlrpc.Login
 	endpoint      xmlrpc.Endpoint
 	monitord      string // its address
 	dial          Dial
@@ -71,9 +74,14 @@ func New(o Options) *Client {
 	if o.Tunnel == nil {
 		o.Tunnel = func(ctx context.Context) (io.ReadWriteCloser, error) { return o.Dial(ctx, "tcp", address) }
 	}
+	session := ""
+	if o.User != "" {
+		session = o.User + ":" + o.Password
+	}
 	return &Client{
+		login:    cmp.Or(o.Login, xmlrpc.NewLogin(nil)),
 		endpoint: xmlrpc.Endpoint{Dial: o.Tunnel, Host: address, Path: requestPath(o.Path), MaxResponse: maxAnswer},
-		session:  o.User + ":" + o.Password,
+		session:  session,
 		user:     o.User,
 		monitord: net.JoinHostPort(o.Host.String(), strconv.Itoa(cmp.Or(o.MonitorPort, defaultMonitorPort))),
 		dial:     o.Dial,
@@ -100,23 +108,29 @@ var ErrTooLarge = fmt.Errorf("the response has more than %d MiB", maxAnswer>>20)
 
 // call calls a method with the session as its first argument.
 func (c *Client) call(ctx context.Context, method string, arguments ...xmlrpc.Argument) (xmlrpc.Answer, error) {
-	body, err := c.post(ctx, xmlrpc.Encode(method, append([]xmlrpc.Argument{xmlrpc.String(c.session)}, arguments...)...))
-	if err != nil {
-		return xmlrpc.Answer{}, fmt.Errorf("%s: %w", method, err)
-	}
-	answer, err := xmlrpc.Parse(body)
+	var answer xmlrpc.Answer
+	err := c.login.Call(ctx, c.session, func(session string) error {
+		body, err := c.post(ctx, xmlrpc.Encode(method, append([]xmlrpc.Argument{xmlrpc.String(session)}, arguments...)...))
+		if err == nil {
+			answer, err = xmlrpc.Parse(body)
+		}
+		return err
+	})
 	var refusal *xmlrpc.Refusal
 	switch {
 	case err == nil:
 		return answer, nil
 	case !errors.As(err, &refusal):
 	case refusal.Code == xmlrpc.CodeAuthentication:
-		err = fmt.Errorf("%w: OpenNebula does not accept the password in the cluster document for %s", ErrLogin, c.user)
+		err = fmt.Errorf("%w: OpenNebula does not accept %s", ErrLogin, xmlrpc.RefusedSessions(c.user))
 	case refusal.Code == xmlrpc.CodeAuthorization:
-		err = fmt.Errorf("%w to %s: %w", ErrNotPermitted, c.user, refusal)
+		err = fmt.Errorf("%w to %s: %w", ErrNotPermitted, c.userName(), refusal)
 	}
 	return xmlrpc.Answer{}, fmt.Errorf("%s: %w", method, err)
 }
+
+// userName returns the user for messages.
+func (c *Client) userName() string { return cmp.Or(c.user, "the user in "+xmlrpc.AuthFile) }
 
 func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -155,10 +169,10 @@ func (c *Client) checkGroup(ctx context.Context) error {
 		Groups  []int    `xml:"GROUPS>ID"`
 	}
 	if err := xml.Unmarshal([]byte(answer.Text()), &user); err != nil { // the text has a hash of the password
-		return fmt.Errorf("read OpenNebula's user %s: %s", c.user, xmlrpc.SyntaxError(err))
+		return fmt.Errorf("read OpenNebula's user %s: %s", c.userName(), xmlrpc.SyntaxError(err))
 	}
 	if !slices.Contains(user.Groups, oneadmin) {
-		return fmt.Errorf("%w to %s: it hides its hosts and hooks", ErrNotPermitted, c.user)
+		return fmt.Errorf("%w to %s: it hides its hosts and hooks", ErrNotPermitted, c.userName())
 	}
 	return nil
 }

@@ -72,65 +72,54 @@ func (e *loginError) Error() string { return e.text }
 
 // login contains the credentials of a probe.
 type login struct {
-	user   string // empty: without credentials
+	user   string // empty: only the container's login is used
 	secret func() (string, error)
+	*xmlrpc.Login
 }
 
-// anonymous is the session of a probe without credentials. A refused login shows that oned responds, and not
-// whether its database does.
-const anonymous = "keepone:keepone"
-
-// errAnonymous is a login without credentials that was refused, as expected.
-var errAnonymous = errors.New("it responds, and refuses a login without a password")
-
-// session returns OpenNebula's session string. If the password can't be read, that is a fault of
-// the cluster document and not of the service, so the session is anonymous.
-func (l login) session() (session string, unread error) {
+// configured returns the session of the cluster document, or "" if it has none.
+func (l login) configured() (string, error) {
 	if l.user == "" || l.secret == nil {
-		return anonymous, nil
+		return "", nil
 	}
 	password, err := l.secret()
 	if err != nil {
-		return anonymous, fmt.Errorf("read password of %s: %w", l.user, err)
+		return "", fmt.Errorf("read password of %s: %w", l.user, err)
 	}
 	return l.user + ":" + password, nil
 }
 
-// call calls a method of oned with the session and passes the response to parse. It returns a *loginError if oned
-// refuses the login.
+// call calls a method of oned, and passes the response to parse. It returns a *loginError if oned refuses the login. A
+// password that can't be read is a fault of the cluster document, and not of the service.
 func (l login) call(ctx context.Context, client *http.Client, url, method string, parse func([]byte) error) error {
-	session, unread := l.session()
-	body, err := callXML(ctx, client, url, method, session)
-	if err == nil {
-		err = parse(body)
-	}
+	configured, unread := l.configured()
+	err := l.Call(ctx, configured, func(session string) error {
+		body, err := callXML(ctx, client, url, method, session)
+		if err != nil {
+			return err
+		}
+		return parse(body)
+	})
 	var refusal *xmlrpc.Refusal
 	switch {
 	case !errors.As(err, &refusal) || !refusal.Login():
 		return err
-	case l.user == "":
-		return &loginError{"it responds, but only with a login: this probe needs a user and a password"}
 	case unread != nil:
 		return &loginError{"it responds, but keepone can't log in: " + unread.Error()}
 	case refusal.Code == xmlrpc.CodeAuthorization:
 		return &loginError{"it responds, but does not permit the request: " + refusal.Text}
 	}
-	return &loginError{"it responds, but refuses the password in the cluster document for " + l.user}
+	return &loginError{"it responds, but refuses " + xmlrpc.RefusedSessions(l.user)}
 }
 
-// versionCheck requests oned's version. If no user is configured, a refused login also counts as a success.
+// versionCheck requests oned's version.
 func versionCheck(client *http.Client, address, path string, as login) check {
 	url := urlOf(address, path, "/RPC2")
 	return func(ctx context.Context) error {
-		err := as.call(ctx, client, url, "one.system.version", func(body []byte) error {
+		return as.call(ctx, client, url, "one.system.version", func(body []byte) error {
 			_, err := parseVersion(body)
 			return err
 		})
-		var refused *loginError
-		if as.user == "" && errors.As(err, &refused) {
-			return errAnonymous
-		}
-		return err
 	}
 }
 

@@ -3,6 +3,7 @@
 package probe
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,8 +24,6 @@ type Result struct {
 	Cause  core.ProbeCause // why it failed; empty if it passed
 	Reason string          // what the service responded, in one line of at most some 500 bytes; empty if it passed
 	Took   time.Duration
-	// Anonymous: it passed, because the service refused a login without a password.
-	Anonymous bool
 }
 
 // Probe checks the service once. It returns within the Timeout of its spec, or when ctx is done.
@@ -49,6 +48,8 @@ type Parts struct {
 	Host netip.Addr // the service's address
 	// Secret returns the password of ProbeSpec.User in clear text. It is called for each probe.
 	Secret func() (string, error)
+	// Login finds the login in the container. If it is nil, only Secret is used.
+	Login *xmlrpc.Login
 	// Exec runs a command in the service's container. It returns the exit code and the beginning of
 	// the output, or an error if the command did not run to its end.
 	Exec func(ctx context.Context, argv []string) (code int, output string, err error)
@@ -93,7 +94,7 @@ func newCheck(spec core.ProbeSpec, parts Parts) (check, error) {
 	if dial == nil {
 		dial = (&net.Dialer{}).DialContext
 	}
-	as := login{spec.User, parts.Secret}
+	as := login{spec.User, parts.Secret, cmp.Or(parts.Login, xmlrpc.NewLogin(nil))}
 	switch spec.Kind {
 	case KindTCP:
 		return tcpCheck(dial, address), nil
@@ -118,8 +119,8 @@ func (b *bounded) Probe(ctx context.Context) Result {
 	defer cancel()
 	begin := time.Now()
 	err := b.check(ctx)
-	result := Result{Took: time.Since(begin), Anonymous: errors.Is(err, errAnonymous)}
-	if err == nil || result.Anonymous {
+	result := Result{Took: time.Since(begin)}
+	if err == nil {
 		return result
 	}
 	result.Cause = causeOf(ctx, err)

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
@@ -119,12 +118,7 @@ func AllowReading(ctx context.Context, c *console.Console, pools []string) (bool
 	if err != nil {
 		return false, err
 	}
-	admin := cephcli.Client{Conf: node.Ceph.Conf, Keyring: cephkey.AdminKeyring(node.Ceph.Conf), User: "admin"}
-	if admin.Keyring == "" {
-		return false, nil
-	}
-	caps := ceph.NewCaps(readOnly(pools))
-	if _, err := admin.PutUser(ctx, node.Ceph.User, cephcli.Caps{Mon: caps.Mon, OSD: caps.OSD, Mgr: caps.Mgr}); err != nil {
+	if isAllowed, err := cephcli.AllowReading(ctx, node.Ceph.Conf, node.Ceph.User, pools); !isAllowed {
 		return false, err
 	}
 	c.Printf("Allowed Ceph's user client.%s to read %s, and to remove entries from the blocklist.\n", node.Ceph.User, strings.Join(pools, ", "))

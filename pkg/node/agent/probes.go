@@ -73,7 +73,7 @@ func (r *runner) recordWork(work core.Work) {
 func (r *runner) logProbe(was, is *failingProbe) {
 	switch {
 	case is.reported() && is.Cause == core.ProbeLogin && !was.reported():
-		r.log.Warn("a probe can't log in: the password in the cluster document is wrong; the service keeps running; to correct it: keepone secret set --service "+string(r.name), "probe", is.Probe, "reason", is.Reason)
+		r.log.Warn("a probe can't log in; the service keeps running", "probe", is.Probe, "reason", is.Reason)
 	case is.reported() && !was.reported():
 		r.log.Warn("a probe fails", "probe", is.Probe, "cause", string(is.Cause), "reason", is.Reason, "warns", is.WarnOnly)
 	case was.reported() && is == nil:

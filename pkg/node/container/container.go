@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
@@ -30,6 +31,7 @@ type Containers struct {
 	entering  sealed
 	mu        sync.Mutex
 	suspended []core.ServiceName
+	logins    map[core.ServiceName]*xmlrpc.Login
 }
 
 // Dir returns the directory of a service's container, which contains its config and its root file system.
@@ -53,6 +55,20 @@ func (c *Containers) In(dir string) Exec {
 		}
 		return 0, string(out), err
 	}
+}
+
+// Login returns the login to the OpenNebula in a service's container. Probes and other calls share it, so that the
+// container's file is read once.
+func (c *Containers) Login(service core.ServiceName) *xmlrpc.Login {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.logins == nil {
+		c.logins = map[core.ServiceName]*xmlrpc.Login{}
+	}
+	if c.logins[service] == nil {
+		c.logins[service] = xmlrpc.NewLogin(c.In(c.Dir(service)))
+	}
+	return c.logins[service]
 }
 
 // Suspend keeps failing probes from restarting or moving a service until resume is called, or this process exits.

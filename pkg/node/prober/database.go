@@ -19,9 +19,8 @@ var listDatabases = []string{
 
 const (
 	// databaseValid is how long the state of a database is cached. Reading it takes two commands in the container.
-	databaseValid     = 5 * time.Second
-	databaseValidLong = time.Minute
-	databaseTimeout   = 3 * time.Second // for both
+	databaseValid   = 5 * time.Second
+	databaseTimeout = 3 * time.Second // for both
 )
 
 // databases distinguishes a wrong password from a database that is down. OpenNebula refuses every login in both cases.
@@ -39,11 +38,11 @@ type databaseState struct {
 // execIn runs a command in the container of a service.
 type execIn func(ctx context.Context, service core.ServiceName, argv []string) (code int, output string, err error)
 
-// check returns the state of the database of an OpenNebula that refuses a login. It is at most as old as valid.
-func (d *databases) check(ctx context.Context, exec execIn, service core.ServiceName, valid time.Duration) databaseState {
+// check returns the state of the database of an OpenNebula that refuses a login. It is at most as old as databaseValid.
+func (d *databases) check(ctx context.Context, exec execIn, service core.ServiceName) databaseState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if is := d.known[service]; !is.at.IsZero() && time.Since(is.at) < valid {
+	if is := d.known[service]; !is.at.IsZero() && time.Since(is.at) < databaseValid {
 		return is
 	}
 	ctx, cancel := context.WithTimeout(ctx, databaseTimeout)

@@ -35,7 +35,7 @@ func TestDatabaseIsDown(t *testing.T) {
 		"crashed":              {mariadbConf, "mariadb.service loaded failed failed MariaDB 10.11.6 database server\n", "oneadmin", false, "mariadb.service is failed"},
 		"stopped, no login":    {mariadbConf, "mariadb.service loaded inactive dead MariaDB 10.11.6 database server\n", "", false, "mariadb.service is inactive"},
 		"running":              {mariadbConf, "mariadb.service loaded active running MariaDB 10.11.6 database server\n", "oneadmin", true, "refuses the password"},
-		"running, no login":    {mariadbConf, "mariadb.service loaded active running MariaDB 10.11.6 database server\n", "", true, ""},
+		"running, no login":    {mariadbConf, "mariadb.service loaded active running MariaDB 10.11.6 database server\n", "", true, "refuses the login in"},
 		"being started":        {mariadbConf, "mariadb.service loaded activating start MariaDB 10.11.6 database server\n", "oneadmin", true, "refuses the password"},
 		"another one is there": {mariadbConf, "mysql.service not-found inactive dead mysql.service\nmariadb.service loaded active running MariaDB\n", "oneadmin", true, "refuses the password"},
 		"SQLite":               {"DB = [ BACKEND = \"sqlite\" ]\n", "mariadb.service loaded inactive dead MariaDB\n", "oneadmin", true, "refuses the password"},

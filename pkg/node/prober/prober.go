@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/drive/probe"
@@ -26,7 +27,9 @@ type Prober struct {
 	exec   func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error)
 	// dial connects to a service. If it is nil, this node's network is used.
 	dial func(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error)
-	log  *slog.Logger
+	// login returns the login to the OpenNebula in a service. If it is nil, only that of the cluster document is used.
+	login func(core.ServiceName) *xmlrpc.Login
+	log   *slog.Logger
 
 	// work searches the processes of a container. If it is nil, they are unknown.
 	work     func(core.ServiceName) (core.Work, error)
@@ -41,7 +44,7 @@ type Prober struct {
 // New returns the Prober of the services in containers. unseal decrypts the passwords of probes.
 func New(containers *container.Containers, unseal func(string) (string, error), log *slog.Logger) *Prober {
 	return &Prober{
-		unseal: unseal, dial: containers.Dial, log: log, work: containers.Work,
+		unseal: unseal, dial: containers.Dial, login: containers.Login, log: log, work: containers.Work,
 		exec: func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error) {
 			return containers.In(containers.Dir(service))(ctx, argv)
 		},
@@ -53,6 +56,7 @@ func New(containers *container.Containers, unseal func(string) (string, error), 
 func (p *Prober) ProbeClone(ctx context.Context, service core.ServiceSpec, exec container.Exec, initPID int) error {
 	clone := Prober{
 		unseal: p.unseal,
+		login:  func(core.ServiceName) *xmlrpc.Login { return xmlrpc.NewLogin(exec) },
 		exec: func(ctx context.Context, _ core.ServiceName, argv []string) (int, string, error) {
 			return exec(ctx, argv)
 		},
@@ -95,18 +99,13 @@ func (p *Prober) Probe(ctx context.Context, svc core.ServiceSpec) error {
 // explain returns what a refused login of OpenNebula means. If its database is down, the service has failed.
 func (p *Prober) explain(ctx context.Context, service core.ServiceName, spec core.ProbeSpec, r probe.Result) probe.Result {
 	isOpenNebula := spec.Kind == probe.KindOpenNebula || spec.Kind == probe.KindRaftStatus
-	isLoginRefused := r.Cause == core.ProbeLogin || r.Anonymous
-	if p.exec == nil || !isOpenNebula || !isLoginRefused {
+	if p.exec == nil || !isOpenNebula || r.Cause != core.ProbeLogin {
 		return r
 	}
-	valid := databaseValid
-	if r.Anonymous { // this is so all the time
-		valid = databaseValidLong
-	}
-	switch is := p.databases.check(ctx, p.exec, service, valid); {
+	switch is := p.databases.check(ctx, p.exec, service); {
 	case is.down != "":
 		r.Cause, r.Reason = core.ProbeWrongAnswer, "OpenNebula refuses every login, because its database is down: "+is.down
-	case is.hint != "" && r.Cause != "":
+	case is.hint != "":
 		r.Reason += ". " + is.hint
 	}
 	return r
@@ -129,6 +128,9 @@ func (p *Prober) probe(svc core.ServiceSpec, spec core.ProbeSpec) (probe.Probe, 
 		Exec: func(ctx context.Context, argv []string) (int, string, error) {
 			return p.exec(ctx, svc.Name, argv)
 		},
+	}
+	if p.login != nil {
+		parts.Login = p.login(svc.Name)
 	}
 	if p.dial != nil {
 		parts.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {

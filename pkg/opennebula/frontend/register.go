@@ -92,15 +92,18 @@ func newClient(d *feature.Daemon, service core.ServiceSpec, login core.ProbeSpec
 	if len(service.Network.Addresses) == 0 {
 		return nil, fmt.Errorf("service %s has no address", service.Name)
 	}
-	password, err := d.Keys.Unseal(login.Password)
-	if err != nil {
-		return nil, fmt.Errorf("read the password of %s: %w", login.User, err)
+	var password string
+	if login.User != "" {
+		var err error
+		if password, err = d.Keys.Unseal(login.Password); err != nil {
+			return nil, fmt.Errorf("read the password of %s: %w", login.User, err)
+		}
 	}
 	state := d.Requests.Cluster.State()
 	setup, _ := opennebula.Restarts(&state, service.Name)
 	return oned.New(oned.Options{
-		MonitorPort: setup.MonitorPort,
-		Host:        service.Network.Addresses[0].Addr(), Port: login.Port, Path: login.Path, User: login.User, Password: password,
+		MonitorPort: setup.MonitorPort, Login: d.Containers.Login(service.Name),
+		Host: service.Network.Addresses[0].Addr(), Port: login.Port, Path: login.Path, User: login.User, Password: password,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			return d.Containers.DialInside(ctx, service.Name, network, address)
 		},

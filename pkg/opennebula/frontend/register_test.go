@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -16,6 +17,7 @@ import (
 func TestClientNeedsAnAddressAndAPassword(t *testing.T) {
 	var d feature.Daemon
 	d.Keys = accesstest.Must(pki.Init(t.TempDir(), "n1"))
+	d.Containers = &container.Containers{}
 	d.Requests = &requests.Server{Cluster: requeststest.Fixed{}}
 	service, login := core.ServiceSpec{Name: "one"}, core.ProbeSpec{User: "oneadmin", Password: accesstest.Must(d.Keys.Seal("secret"))}
 	if _, err := newClient(&d, service, login); !accesstest.ErrorContains(err, "has no address") {

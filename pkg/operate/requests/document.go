@@ -66,6 +66,12 @@ func (s *Server) applyDocument(ctx context.Context, c Caller, ask op.Config, _ f
 	return d.changes, nil
 }
 
+// ReplaceDocument applies a document that keepone has derived from the version expect of the current one.
+func (s *Server) ReplaceDocument(ctx context.Context, by, text string, expect uint64) error {
+	_, err := s.applyDocument(ctx, Caller{Name: by}, op.Config{Text: text, File: "cluster document", Expect: expect}, nil)
+	return err
+}
+
 // checkWithFeatures returns an error if a feature could not work with the new document.
 func (s *Server) checkWithFeatures(ctx context.Context, ask op.Config) error {
 	spec, err := config.Parse(ask.Text, config.Options{File: ask.File, Growing: true})

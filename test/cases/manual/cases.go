@@ -1,4 +1,4 @@
-// Package manual runs the commands of the tutorial.
+// Package manual runs the commands of the tutorial and of the README.
 package manual
 
 import (
@@ -16,6 +16,11 @@ func Cases() []lab.Case {
 			Name: "manual/tutorial", Nodes: 3, Takes: 2 * time.Minute, Limit: 12 * time.Minute, Needs: harness.Needs,
 			Prepare: harness.GetSSHServer,
 			Run:     func(ctx context.Context, t *lab.T) error { return followTutorial(ctx, t.Lab) },
+		},
+		{
+			Name: "defaults/first-evening", Nodes: 3, Takes: 2 * time.Minute, Limit: 12 * time.Minute, Needs: harness.Needs,
+			Prepare: harness.GetSSHServer,
+			Run:     func(ctx context.Context, t *lab.T) error { return followReadme(ctx, t.Lab) },
 		},
 	}
 }

@@ -71,6 +71,20 @@ while [ -e ` + systemctlRequest + ` ]; do sleep 0.1; done
 	installSystemctl = "mkdir -p /run/systemd/system && cat >/usr/bin/systemctl && chmod 755 /usr/bin/systemctl"
 )
 
+// withSystemctl calls run while the nodes' systemctl works.
+func withSystemctl(ctx context.Context, l *lab.Lab, run func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	served := make(chan error, 1)
+	go func() {
+		served <- serveSystemctl(ctx, l.Nodes())
+		cancel() // otherwise the next systemctl would wait forever
+	}()
+	err := run(ctx)
+	cancel()
+	return errors.Join(<-served, err)
+}
+
 // serveSystemctl carries out the systemctl commands of all nodes until ctx is cancelled.
 func serveSystemctl(ctx context.Context, nodes []*lab.Node) error {
 	for harness.Pass(ctx, 100*time.Millisecond) == nil {

@@ -27,6 +27,8 @@ type tutorial struct {
 	*harness.Cluster
 	token     string     // of the web page; empty until the tutorial has created it
 	omissions []omission // for the next command
+	// acceptsProposals means that the reader presses Enter for all questions with a proposal, also for those that change something.
+	acceptsProposals bool
 }
 
 // followTutorial runs the commands of docs/tutorial.md and compares their output with the page. It
@@ -45,16 +47,12 @@ func followTutorial(ctx context.Context, l *lab.Lab) error {
 		return fmt.Errorf("prepare the nodes: %w", err)
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	served := make(chan error, 1)
-	go func() {
-		served <- serveSystemctl(ctx, l.Nodes())
-		cancel() // otherwise the next systemctl would wait forever
-	}()
-	played, err := t.play(ctx, parts)
-	cancel()
-	if err := errors.Join(<-served, err); err != nil {
+	var played []pagePart
+	err = withSystemctl(ctx, l, func(ctx context.Context) (err error) {
+		played, err = t.play(ctx, parts)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 
@@ -162,6 +160,9 @@ func (t *tutorial) answer(screen, prompt string) string {
 			n = remote
 		}
 	}
+	if t.acceptsProposals && strings.Contains(strings.Join(strings.Fields(prompt), " "), "(yes or no)") {
+		return ""
+	}
 	bmc := n.BMC()
 	return harness.AnswerTo(prompt, []harness.Typed{
 		{Prompt: "for heartbeats", Answer: n.Address(0) + "," + n.Address(1)},
@@ -172,7 +173,6 @@ func (t *tutorial) answer(screen, prompt string) string {
 		{Prompt: "Ceph user client.keepone", Answer: ""},
 		{Prompt: "Bridge", Answer: "svc0"},
 		{Prompt: "Address of the front-end", Answer: t.Address},
-		{Prompt: "oneadmin", Answer: harness.FrontendPassword},
 		{Prompt: "Other nodes", Answer: "root@n2 root@n3"},
 		{Prompt: "Type yes", Answer: "yes"},
 	})

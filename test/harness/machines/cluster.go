@@ -192,6 +192,7 @@ func Join(ctx context.Context, c *harness.Cluster, usual bool, edits ...harness.
 	for _, change := range edits {
 		change(c)
 	}
+	c.DeclineAutoSetup()
 	for _, n := range c.Nodes() {
 		if !usual {
 			break

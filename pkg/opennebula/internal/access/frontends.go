@@ -93,11 +93,9 @@ func (d *Daemon) Client(service core.ServiceName) (*oned.Client, error) {
 // LoginProbe returns the probe with which keepone logs in to OpenNebula. It refuses a service
 // without one.
 func LoginProbe(spec core.ServiceSpec) (core.ProbeSpec, error) {
-	at := slices.IndexFunc(spec.Probes, opennebula.IsLogin)
+	at := slices.IndexFunc(spec.Probes, core.ProbeSpec.LogsIn)
 	if at < 0 {
-		return core.ProbeSpec{}, api.Refuse("keepone can't log in to OpenNebula, because service %q has no probe of kind opennebula with a password. "+
-			"Add these lines to the service in the cluster document, then run `keepone config apply FILE`:\n\n"+
-			"[[service.probe]]\nkind = \"opennebula\"\nuser = \"oneadmin\"\npassword = \"…\"    # from /var/lib/one/.one/one_auth in the container", spec.Name)
+		return core.ProbeSpec{}, api.Refuse("keepone has not found OpenNebula in service %q. %s", spec.Name, opennebula.NoProbeAdvice)
 	}
 	return spec.Probes[at], nil
 }
@@ -133,5 +131,5 @@ func WithLoginAdvice(service core.ServiceName, err error) error {
 	case errors.Is(err, oned.ErrNotPermitted):
 		return fmt.Errorf("%w. The user must be in the group oneadmin of OpenNebula: `oneuser addgroup USER oneadmin`", err)
 	}
-	return fmt.Errorf("%w. `keepone secret set --service %s` sets the password", err, service)
+	return fmt.Errorf("%w. Write oneadmin's current login into that file: `keepone service shell %s`", err, service)
 }

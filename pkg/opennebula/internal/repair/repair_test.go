@@ -191,7 +191,7 @@ func TestReconcileLogin(t *testing.T) {
 			return err.Error()
 		}
 		cloud.Refuse = 256 // a failed login
-		if text := ask(); !strings.Contains(text, "keepone secret set --service one") {
+		if text := ask(); !strings.Contains(text, "keepone service shell one") {
 			t.Errorf("wrong password: %s", text)
 		}
 		cloud.Refuse, cloud.Group = 0, 1
@@ -218,7 +218,7 @@ func TestReconcileRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		cloud.Add(1, 16)
-		for service, want := range map[core.ServiceName]string{"other": "no probe of kind opennebula", "third": "no service"} {
+		for service, want := range map[core.ServiceName]string{"other": "has not found OpenNebula", "third": "no service"} {
 			if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: service, Apply: true}, requeststest.Ignore); !api.IsRefused(err) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", service, err)
 			}

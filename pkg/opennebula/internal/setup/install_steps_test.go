@@ -247,20 +247,14 @@ func TestSetupAndCheckAreRefused(t *testing.T) {
 	}{
 		"the service has moved":  {func(m *memoryCloud) { m.cluster.MoveTo("n3") }, "has just moved away from n2"},
 		"the service is stopped": {func(m *memoryCloud) { m.cluster.StopService() }, "is not running: run `keepone service start"},
-		"the probe has no user": {
-			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].User = "" }, "no probe of kind opennebula",
-		},
-		"the probe has no password": {
-			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].Password = "" }, "no probe of kind opennebula",
-		},
 		"the login is of another kind of probe": {
-			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].Kind = "http" }, "no probe of kind opennebula",
+			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].Kind = "http" }, "has not found OpenNebula",
 		},
 		"a stopped service without a probe": {
 			func(m *memoryCloud) {
 				m.cluster.StopService()
 				m.cluster.Has.Spec.Services[0].Probes = nil
-			}, "no probe of kind opennebula",
+			}, "has not found OpenNebula",
 		},
 		"keepone-host is missing on the node": {
 			func(m *memoryCloud) {
@@ -288,7 +282,7 @@ func TestHolderRefusesAServiceWithoutALogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemoryCloud(t)
 		m.cluster.ChangeSpec(func(spec *core.ServiceSpec) { spec.Probes = nil })
-		if _, err := m.setUp(t, opennebula.SetupRequest{}); !accesstest.ErrorContains(err, "no probe of kind opennebula") {
+		if _, err := m.setUp(t, opennebula.SetupRequest{}); !accesstest.ErrorContains(err, "has not found OpenNebula") {
 			t.Error(err)
 		}
 	})

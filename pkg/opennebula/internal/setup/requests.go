@@ -45,35 +45,83 @@ func (s *Server) checkFrontEnd(ctx context.Context, c requests.Caller, ask openn
 }
 
 func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebula.SetupRequest, _ func(string)) (opennebula.SetupDone, error) {
-	if !s.settingUp.TryLock() {
+	if !s.awaitTurn(ctx) {
 		return opennebula.SetupDone{}, api.Refuse("%s is already setting up a front-end: repeat the command when that has finished", s.Node)
 	}
 	defer s.settingUp.Unlock()
 	ctx, cancel := clock.WithTimeout(ctx, frontEndTimeout)
 	defer cancel()
+	change := s.setUpOnRequest
+	if ask.Remove {
+		change = s.removeSetup
+	}
+	done, err := change(ctx, ask)
+	s.Log.Info("set up OpenNebula", "service", string(ask.Service), "remove", ask.Remove, "by", by, "did", done.Did, "err", err)
+	return done, withAdvice(ask.Service, err, done.Did)
+}
+
+// awaitTurn locks settingUp, and reports whether it has. It waits for keepone's own setup, of which the operator does not
+// know, but not for that of another operator.
+func (s *Server) awaitTurn(ctx context.Context) bool {
+	const poll = 100 * time.Millisecond
+	for { // keepone's own setup has a timeout
+		wasAutomatic := s.isAutomatic.Load()
+		if s.settingUp.TryLock() {
+			return true
+		}
+		if !wasAutomatic && !s.isAutomatic.Load() {
+			return false
+		}
+		if clock.Pause(ctx, poll) != nil {
+			return false
+		}
+	}
+}
+
+// setUpOnRequest runs an operator's setup, after which keepone keeps it current.
+func (s *Server) setUpOnRequest(ctx context.Context, ask opennebula.SetupRequest) (opennebula.SetupDone, error) {
+	done, err := s.setUp(ctx, ask)
+	if err != nil {
+		return done, err
+	}
+	return done, s.changeAutoSetup(ctx, ask.Service, "", func(row *opennebula.AutoSetup) { *row = opennebula.AutoSetup{Digest: unreadCloud} })
+}
+
+// setUp installs what is missing in a front-end on this node, corrects its settings, and checks the result.
+func (s *Server) setUp(ctx context.Context, ask opennebula.SetupRequest) (opennebula.SetupDone, error) {
+	done := opennebula.SetupDone{Node: s.Node}
 	f, err := s.openFrontEnd(ask.Service)
 	if err != nil {
-		return opennebula.SetupDone{}, err
+		return done, err
 	}
+	if done.Did, err = f.Setup(ctx, ask.Pause); err != nil {
+		return done, err
+	}
+	if done.Did, err = carryOut(done.Did, func() (string, error) { return s.beginRestarts(ctx, f) }); err != nil {
+		return done, err
+	}
+	if done.Did, err = s.fixSite(ctx, ask.Service, done.Did); err != nil {
+		return done, err
+	}
+	return s.checkAll(ctx, f, done)
+}
+
+// removeSetup reverts the setup of a front-end on this node. It changes State first, which needs no response from OpenNebula.
+func (s *Server) removeSetup(ctx context.Context, ask opennebula.SetupRequest) (opennebula.SetupDone, error) {
 	done := opennebula.SetupDone{Node: s.Node}
-	if ask.Remove {
-		// This comes first, because it needs no response from OpenNebula.
-		if done.Did, err = carryOut(nil, func() (string, error) { return s.endRestarts(ctx, f) }); err == nil {
-			var did []string
-			did, err = f.Remove(ctx)
-			done.Did = append(done.Did, did...)
-		}
-	} else if done.Did, err = f.Setup(ctx, ask.Pause); err == nil {
-		done.Did, err = carryOut(done.Did, func() (string, error) { return s.beginRestarts(ctx, f) })
+	f, err := s.openFrontEnd(ask.Service)
+	if err != nil {
+		return done, err
 	}
-	if err == nil && !ask.Remove {
-		done.Did, err = s.fixSite(ctx, ask.Service, done.Did)
+	if err := s.changeAutoSetup(ctx, ask.Service, "", func(row *opennebula.AutoSetup) { *row = opennebula.AutoSetup{Removed: true} }); err != nil {
+		return done, err
 	}
-	s.Log.Info("set up OpenNebula's host hook", "service", string(ask.Service), "remove", ask.Remove, "by", by, "did", done.Did, "err", err)
-	if err == nil && !ask.Remove {
-		done, err = s.checkAll(ctx, f, done)
+	if done.Did, err = carryOut(nil, func() (string, error) { return s.endRestarts(ctx, f) }); err != nil {
+		return done, err
 	}
-	return done, withAdvice(ask.Service, err, done.Did)
+	did, err := f.Remove(ctx)
+	done.Did = append(done.Did, did...)
+	return done, err
 }
 
 func (s *Server) checkFrontEndHere(ctx context.Context, _ string, ask opennebula.CheckRequest, _ func(string)) (opennebula.SetupDone, error) {
@@ -100,12 +148,14 @@ func (s *Server) openFrontEnd(service core.ServiceName) (*FrontEnd, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the program for the container: %w", err)
 	}
-	return &FrontEnd{
-		Service: service, API: client, Program: program,
-		Files: oned.Files{Exec: func(ctx context.Context, as oned.User, argv []string, in io.Reader) (int, string, error) {
-			return s.FrontEnds.Run(ctx, service, as, argv, in)
-		}},
-	}, nil
+	return &FrontEnd{Service: service, API: client, Program: program, Files: s.filesOf(service)}, nil
+}
+
+// filesOf returns the files in the container of a service on this node.
+func (s *Server) filesOf(service core.ServiceName) oned.Files {
+	return oned.Files{Exec: func(ctx context.Context, as oned.User, argv []string, in io.Reader) (int, string, error) {
+		return s.FrontEnds.Run(ctx, service, as, argv, in)
+	}}
 }
 
 func (s *Server) machines(ctx context.Context) Machines {

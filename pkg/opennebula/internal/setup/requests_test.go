@@ -39,11 +39,10 @@ func TestFrontEndSetup(t *testing.T) {
 		want    string
 		code    api.Code
 	}{
-		{"no probe", held("n1"), core.ProbeSpec{Kind: "tcp", Port: 1}, "", "[[service.probe]]\nkind = \"opennebula\"", api.CodeRefused},
-		{"no password", held("n1"), core.ProbeSpec{Kind: "opennebula"}, "", "[[service.probe]]", api.CodeRefused},
+		{"no probe", held("n1"), core.ProbeSpec{Kind: "tcp", Port: 1}, "", "has not found OpenNebula", api.CodeRefused},
 		{"held by no node", core.Service{}, probe, "", "keepone service start one", api.CodeRefused},
 		{"a lost holder", held("n2"), probe, "", "keepone fence n2", api.CodeRefused},
-		{"a wrong password", held("n1"), probe, noLogin, "keepone secret set --service one", api.CodeRefused},
+		{"a wrong password", held("n1"), probe, noLogin, "keepone service shell one", api.CodeRefused},
 		{"a user without rights", held("n1"), probe, noRight, "oneuser addgroup USER oneadmin", api.CodeRefused},
 		{"no OpenNebula", held("n1"), probe, empty, "install OpenNebula", api.CodeRefused},
 	} {

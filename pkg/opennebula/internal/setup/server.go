@@ -5,8 +5,10 @@ package setup
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
@@ -19,9 +21,10 @@ import (
 type Server struct {
 	*access.Daemon
 
-	settingUp  sync.Mutex // held while this node changes a front-end's setup
-	monitoring monitoringWatch
-	units      unitWatch
+	settingUp   sync.Mutex  // held while this node changes a front-end's setup
+	isAutomatic atomic.Bool // keepone itself wants or holds settingUp
+	monitoring  monitoringWatch
+	units       unitWatch
 }
 
 // Handle adds the setup and its checks to the server of requests.
@@ -39,7 +42,12 @@ func (s *Server) Handle() {
 func (s *Server) Register(d *feature.Daemon) {
 	drivers := DriverWatch{record: s.recordDrivers}
 	watchDrivers := func(ctx context.Context) { drivers.Run(ctx, d.BootID, s.Cluster.Watch, s.ExecIn) }
-	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits)
+	allowReading := func(ctx context.Context, pools []string) (bool, error) {
+		user, _ := d.CephUser.Get()
+		return cephcli.AllowReading(ctx, d.File.Ceph.Conf, user, pools)
+	}
+	keepPoolsReadable := func(ctx context.Context) { s.keepPoolsReadable(ctx, allowReading) }
+	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits, s.discoverFrontEnds, s.keepSetUp, keepPoolsReadable)
 	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctor})
 	d.Own = append(d.Own, func(own *op.Own) {
 		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())

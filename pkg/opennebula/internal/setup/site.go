@@ -3,13 +3,11 @@ package setup
 import (
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/siteconfig"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -33,10 +31,7 @@ func (s *Server) site(service core.ServiceName) (*siteconfig.Site, error) {
 		return nil, err
 	}
 	return &siteconfig.Site{
-		Spec: state.Spec, Service: *spec, Node: s.Node, API: client,
-		Files: oned.Files{Exec: func(ctx context.Context, as oned.User, argv []string, in io.Reader) (int, string, error) {
-			return s.FrontEnds.Run(ctx, service, as, argv, in)
-		}},
+		Spec: state.Spec, Service: *spec, Node: s.Node, API: client, Files: s.filesOf(service),
 		Resolve: func(ctx context.Context, name string) ([]netip.Addr, error) {
 			return net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 		},

@@ -114,7 +114,7 @@ func (p *protectionServer) list(ctx context.Context, _ requests.Caller, request 
 		all = append(all, found)
 	}
 	if len(all) == 0 {
-		return nil, api.Refuse("keepone can't log in to OpenNebula: the service needs a probe of the kind opennebula, with a user and a password")
+		return nil, api.Refuse("keepone has not found OpenNebula. %s", opennebula.NoProbeAdvice)
 	}
 	return all, nil
 }

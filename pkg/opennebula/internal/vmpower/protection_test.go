@@ -36,7 +36,7 @@ func TestProtectionSaysWhyItIsUnknown(t *testing.T) {
 				t.Errorf("%+v", all)
 			}
 			_, err := p.list(t.Context(), accesstest.Root, opennebula.ProtectionRequest{Service: "other"}, nil)
-			if err == nil || !strings.Contains(err.Error(), "can't log in") {
+			if err == nil || !strings.Contains(err.Error(), "has not found OpenNebula") {
 				t.Errorf("a service without OpenNebula: %v", err)
 			}
 		})
