@@ -33,8 +33,8 @@ const (
 var ErrStillRunning = errors.New("the node sends heartbeats, so its outlets stay on")
 
 // PowerOnAfterShutdown is PowerOn for a machine that is known to have shut down. If only outlets can start the machine,
-// and they are on, it switches them off for DrainTime and on again. cycled reports that they got the order to switch
-// off, also with an error. Once that order is given, the outlets are switched on again even if ctx is done.
+// it switches them off for DrainTime and on again. cycled reports that they got the order to switch off, also with an
+// error. Once that order is given, the outlets are switched on again even if ctx is done.
 func (r *Reader) PowerOnAfterShutdown(ctx context.Context, node core.NodeName) (cycled bool, err error) {
 	entry, err := r.entry(node)
 	if err != nil {
@@ -67,8 +67,9 @@ func (r *Reader) mayCut(node core.NodeName, reading ipmi.Reading) error {
 	return nil
 }
 
-// cycleIfNeeded switches the first level of outlets that responds off and on, unless a plain order starts the machine or
-// mayCut returns an error.
+// cycleIfNeeded switches a level of outlets off and on, unless a plain order starts the machine or mayCut returns an error.
+// It prefers a level that is off already. That level gets the whole drain too, because another node may have just switched
+// it off.
 func (c *chain) cycleIfNeeded(ctx context.Context, mayCut func(ipmi.Reading) error) (cycled bool, err error) {
 	release, err := c.take(ctx)
 	if err != nil {
@@ -76,7 +77,7 @@ func (c *chain) cycleIfNeeded(ctx context.Context, mayCut func(ipmi.Reading) err
 	}
 	defer release()
 	var outlets *deviceLevel
-	var outletsOn ipmi.Reading
+	var outletsRead ipmi.Reading
 	var failures []error
 	for _, s := range c.levels {
 		if !s.outlets {
@@ -86,10 +87,8 @@ func (c *chain) cycleIfNeeded(ctx context.Context, mayCut func(ipmi.Reading) err
 		switch {
 		case err != nil:
 			failures = append(failures, err)
-		case reading.State == ipmi.Off:
-			return false, nil // the machine boots when they are switched on
-		case outlets == nil:
-			outlets, outletsOn = s, reading
+		case outlets == nil, reading.State == ipmi.Off:
+			outlets, outletsRead = s, reading
 		}
 	}
 	// The devices that know the machine's state are read last, so that their silence is recent.
@@ -99,7 +98,7 @@ func (c *chain) cycleIfNeeded(ctx context.Context, mayCut func(ipmi.Reading) err
 	if outlets == nil {
 		return false, oneLine(failures)
 	}
-	if err := errors.Join(ctx.Err(), mayCut(outletsOn)); err != nil {
+	if err := errors.Join(ctx.Err(), mayCut(outletsRead)); err != nil {
 		return false, err
 	}
 	return true, c.cycle(ctx, outlets)

@@ -90,6 +90,11 @@ func TestPowerOnOfANodeThatHasShutDown(t *testing.T) {
 		k.check.distrust = ErrIdentity
 		s.reader.handles["n"] = k
 	}
+	// The caller must not shorten that drain, and must not call again while the machine boots.
+	anotherNodeCycles := func(s *sleeper) {
+		s.left.off, s.right.off = true, true
+		s.left.since = time.Now()
+	}
 	for name, c := range map[string]struct {
 		hasBMC  bool
 		prepare func(*sleeper)
@@ -103,7 +108,7 @@ func TestPowerOnOfANodeThatHasShutDown(t *testing.T) {
 		"the BMC reports off":          {hasBMC: true, prepare: func(s *sleeper) { s.bmc.dead, s.bmc.off = false, true }},
 		"the BMC reports on":           {hasBMC: true, prepare: func(s *sleeper) { s.bmc.dead = false }},
 		"another machine's BMC is on":  {hasBMC: true, prepare: func(s *sleeper) { s.bmc.dead, s.guid = false, wrongGUID }, failure: "swapped"},
-		"the outlets are off":          {prepare: func(s *sleeper) { s.left.off, s.right.off = true, true }},
+		"the outlets are off":          {prepare: anotherNodeCycles, cycled: true, offFor: DrainTime},
 		"one outlet is off":            {prepare: func(s *sleeper) { s.right.off = true }, cycled: true, offFor: DrainTime},
 		"one outlet is dead":           {prepare: func(s *sleeper) { s.right.dead = true }, failure: "right does not answer"},
 		"one outlet stays on":          {prepare: func(s *sleeper) { s.right.stuck = true }, cycled: true, failure: "no effect on right"},

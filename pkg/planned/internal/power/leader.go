@@ -63,6 +63,8 @@ func (s *Controller) withDisabledAsStopped(state *core.State, shutdown *planned.
 
 // decide changes the row, and returns the event for that change. Its Reason is empty if there is none.
 func (s *Controller) decide(ctx context.Context, p poll) core.Event {
+	forgetCycles(p.row)
+	s.learnCycles(*p.row, clock.Now(ctx))
 	if e := recordReadings(p.row, p.state.Spec.Power, p.readings, p.now); e.Reason != "" {
 		return e
 	}

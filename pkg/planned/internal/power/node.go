@@ -150,6 +150,7 @@ func (n *node) updateRecord(ctx context.Context, state *core.State) bool {
 func (n *node) followLeader(ctx context.Context, state *core.State) {
 	n.publishStart(nil)
 	n.recordGuests(ctx, state)
+	n.shareCycles(ctx, state)
 	row := planned.CurrentPower(state)
 	o := row.Order
 	awaitsCharge := o != nil && (o.Step == planned.StepCharge || o.Step == planned.StepOff)

@@ -33,6 +33,7 @@ type site struct {
 	reports    map[string]nut.Reading // a UPS without one is silent
 	refusing   []string               // UPSes that refuse shutdown.return
 	heard      []core.NodeName
+	voters     []core.NodeName
 	silent     time.Duration // since the newest heartbeat of those nodes
 	disk       []byte
 	diskFails  bool
@@ -45,6 +46,7 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	s := &site{Led: requeststest.NewLed(t, core.Level), t: t, reports: map[string]nut.Reading{"left": mains(100), "right": mains(100)}}
+	s.voters = s.Has.NodeNames()
 	s.Has.Spec.Cluster = "test"
 	s.Has.Spec.Timing.Heartbeat = 200 * time.Millisecond
 	s.Has.Spec.Power = &core.PowerSpec{UPSes: []core.UPSSpec{{Name: "left", User: "u"}, {Name: "right", User: "u"}}, LowBelow: 25, StartAbove: 50}
@@ -108,7 +110,7 @@ func (s *site) CutAndReturn(ctx context.Context, ups core.UPSSpec) error {
 }
 
 func (s *site) view(state core.State) core.View {
-	v := core.View{Settled: true, Self: "a", Nodes: map[core.NodeName]core.NodeView{}}
+	v := core.View{Settled: true, Self: "a", Voters: s.voters, Nodes: map[core.NodeName]core.NodeView{}}
 	for name, node := range state.Nodes {
 		v.Nodes[name] = core.NodeView{Live: core.LiveDown, Silent: time.Hour}
 		s.change(func() {

@@ -84,7 +84,7 @@ func (s *Controller) Loops() []func(context.Context) {
 // hasWork reports whether the leader has something to do. The row may outlast [power].
 func hasWork(state *core.State) bool {
 	p := planned.CurrentPower(state)
-	isInOutage := p.Order != nil || len(p.Asleep) > 0 || len(p.UPSes) > 0
+	isInOutage := p.Order != nil || len(p.Asleep) > 0 || len(p.UPSes) > 0 || len(p.Cycled) > 0
 	return state.Spec.Power != nil || isInOutage
 }
 

@@ -20,7 +20,7 @@ const (
 	cycleRetry = 8 * time.Minute
 )
 
-// powerOnState records this daemon's attempts to power one node on.
+// powerOnState records this daemon's attempts to power one node on, and the cycles that it has learned of.
 type powerOnState struct {
 	busy        bool
 	finished    time.Time // of the last call
@@ -29,6 +29,18 @@ type powerOnState struct {
 	cycledFor   core.BootID // the boot that had shut down
 	cycledAt    time.Time
 	cycleFailed bool // the outlets were not cycled
+}
+
+// hasCycled reports whether the node's outlets were cycled successfully after the given boot.
+func (state *powerOnState) hasCycled(boot core.BootID) bool {
+	return state.isCycled && !state.cycleFailed && state.cycledFor == boot
+}
+
+func (state *powerOnState) recordCycle(boot core.BootID, now time.Time, err error) {
+	state.isCycled = true
+	state.cycledFor = boot
+	state.cycledAt = now
+	state.cycleFailed = err != nil
 }
 
 // mayBeBooting reports whether the node's outlets were cycled less than cycleRetry ago.
@@ -83,12 +95,7 @@ func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.Bo
 	s.callPowerOn(ctx, node, func(ctx context.Context) error {
 		cycled, err := s.PowerOnAfterShutdown(ctx, node, known)
 		if cycled {
-			s.changePowerOn(node, func(state *powerOnState) {
-				state.isCycled = true
-				state.cycledFor = boot
-				state.cycledAt = clock.Now(ctx)
-				state.cycleFailed = err != nil
-			})
+			s.changePowerOn(node, func(state *powerOnState) { state.recordCycle(boot, clock.Now(ctx), err) })
 		}
 		return err
 	})

@@ -113,12 +113,13 @@ func (n *node) wakeSleepers(ctx context.Context, state *core.State, record bootR
 	if n.leaderless() > wakeWindow || record.Power == nil || len(readings) < len(record.Power.UPSes) {
 		return
 	}
+	isDue := n.forcer() != "" || (n.hasFreshRecord() && !n.isCutOffFromMajority(state, record))
 	for _, name := range record.others(n.Node) {
 		boot, sleeps := record.Asleep[name]
 		if !sleeps || !slices.ContainsFunc(feeding(readings, name), reading.canFeed) {
 			continue
 		}
-		if n.hasFreshRecord() && n.isSilent(state, name) {
+		if isDue && n.isSilent(state, name) {
 			n.cycle(ctx, name, boot, record.Nodes)
 		} else {
 			n.switchOn(ctx, name, record.Nodes)
@@ -151,6 +152,7 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 	hasWatched := n.isInformed() && waking >= linkTime && (n.off.stays || hasNetwork)
 	// An operator who has cancelled the shutdown has done so regardless of the UPSes.
 	isJustCancelled := record.Shutdown != nil && record.Shutdown.Force && n.hasFreshRecord()
+	isDue := isForced || ((hasWatched || isJustCancelled) && !n.isCutOffFromMajority(state, record))
 	var failures, names []string
 	for _, name := range record.others(n.Node) {
 		last := n.powerOnOf(name)
@@ -161,7 +163,6 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 			continue
 		}
 		boot, hasShutDown := record.shutDownBoot(name)
-		isDue := hasWatched || isForced || isJustCancelled
 		if hasShutDown && isDue && n.isSilent(state, name) {
 			n.cycle(ctx, name, boot, record.Nodes)
 		} else {
