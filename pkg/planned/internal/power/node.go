@@ -37,6 +37,7 @@ type node struct {
 	runningSince time.Time // the start of this daemon, or the end of its last pause
 	leaderSeen   time.Time
 	ledSince     time.Time // the first of the consecutive rounds with a leader; zero without a leader
+	offBy        time.Time // when systemd will have completed the power-off that this daemon has requested
 
 	off        offState
 	wake       wakeState
@@ -189,5 +190,8 @@ func (n *node) goesToSleep(row planned.Power) bool {
 // hasStayedOn reports whether the shutdown lists this boot although the node will not power off. The start would wait
 // for its reboot.
 func (n *node) hasStayedOn(o *planned.Shutdown) bool {
+	if n.polled.Before(n.offBy) {
+		return false
+	}
 	return o.Off[n.Node] == n.Boot && (o.Step != planned.StepOff || n.off.stays)
 }

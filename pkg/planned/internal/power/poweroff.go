@@ -200,5 +200,6 @@ func (n *node) shutDownMachine(ctx context.Context) {
 		_ = clock.Pause(ctx, powerOnInterval)
 		return
 	}
-	_ = clock.Pause(ctx, offTimeout) // this daemon exits before that
+	n.offBy = clock.Now(ctx).Add(slowestPowerOff)
+	_ = clock.Pause(ctx, offTimeout) // this daemon usually exits before that
 }

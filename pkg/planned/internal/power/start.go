@@ -91,13 +91,7 @@ func (s *Controller) wakeNodes(ctx context.Context, p poll) step.Result {
 // awaitsLateNode reports whether the step wake continues past its timeout, for a node that powered off during that
 // step. No later step powers nodes on, and the outlets of that node are cycled only after shutdownTime.
 func awaitsLateNode(p poll) bool {
-	if p.shutdown.Step != planned.StepWake {
-		return false
-	}
-	if p.elapsed < offTimeout && isAboutToLoseQuorum(p) {
-		return true
-	}
-	if p.elapsed >= 2*wakeTimeout {
+	if p.shutdown.Step != planned.StepWake || p.elapsed >= 2*wakeTimeout {
 		return false
 	}
 	for name, boot := range p.shutdown.Off {
@@ -110,9 +104,13 @@ func awaitsLateNode(p poll) bool {
 	return false
 }
 
-// isAboutToLoseQuorum reports whether the quorum depends on nodes that are still shutting down. I9: the other nodes power
-// them on without a leader only while the step wake lasts.
-func isAboutToLoseQuorum(p poll) bool {
+// awaitsSlowQuorum reports whether the step off or wake continues past its timeout, because the quorum depends on nodes that
+// are still shutting down. I9: nothing would power them on if they went off after the start has finished.
+func awaitsSlowQuorum(p poll) bool {
+	awaitsNodes := p.shutdown.Step == planned.StepOff || p.shutdown.Step == planned.StepWake
+	if !awaitsNodes || p.elapsed >= slowestPowerOff {
+		return false
+	}
 	var leaving []core.NodeName
 	for name, boot := range p.shutdown.Off {
 		if p.view.Nodes[name].BootID == boot && p.view.CanVote(name) {

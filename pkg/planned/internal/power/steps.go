@@ -21,6 +21,8 @@ const (
 	holdTimeout = 20 * time.Second
 	flagTimeout = 15 * time.Second
 	offTimeout  = 5 * time.Minute // for nodes that fail to power off
+	// slowestPowerOff races JobTimeoutSec of poweroff.target, the 30 minutes after which systemd forces a power-off.
+	slowestPowerOff = 31 * time.Minute
 	// wakeTimeout and lostOSDsTimeout together are the delay that one dead node causes: less than two minutes (I9).
 	wakeTimeout  = 70 * time.Second
 	cephTimeout  = 150 * time.Second
@@ -87,7 +89,7 @@ func (s *Controller) advanceShutdown(ctx context.Context, p poll) core.Event {
 		o.Waits = result.Reason
 		return core.Event{}
 	case step.Waiting:
-		if p.elapsed < timeout || awaitsLateNode(p) {
+		if p.elapsed < timeout || awaitsSlowQuorum(p) || awaitsLateNode(p) {
 			o.Waits = result.Reason
 			return core.Event{}
 		}

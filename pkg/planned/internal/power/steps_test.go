@@ -385,7 +385,7 @@ func TestWakeWaitsForANodeThatWentOffLate(t *testing.T) {
 
 // An operator has powered b on again, while a and c are still stopping their services.
 func TestWakeWaitsForAMajorityThatIsStillShuttingDown(t *testing.T) {
-	for elapsed, want := range map[time.Duration]planned.Step{2 * wakeTimeout: planned.StepWake, offTimeout: planned.StepCeph} {
+	for elapsed, want := range map[time.Duration]planned.Step{29 * time.Minute: planned.StepWake, time.Hour: planned.StepCeph} {
 		l := atStep(t, planned.StepWake)
 		l.row.Order.Off = map[core.NodeName]core.BootID{"a": "a1", "b": "b0", "c": "c1"}
 		l.Pass(elapsed)

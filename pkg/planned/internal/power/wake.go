@@ -91,7 +91,8 @@ func (n *node) hasToStart(record bootRecord) bool {
 	case n.hasBooted:
 		return true
 	case record.Shutdown.ByOperator:
-		return false
+		hasStartBegun := !record.Shutdown.SwitchingOff && len(record.Shutdown.Off) > 0
+		return hasStartBegun && isAlone
 	}
 	return n.off.stays || isAlone
 }
