@@ -17,15 +17,28 @@ type conf struct {
 	standby     map[core.NodeName]bool
 	unmanaged   map[core.ServiceName]bool
 	stopped     map[string]bool // target-role of a resource
+	provisional map[string]bool // of those, the ones that have crm.ProvisionalRole
 	moves       map[core.ServiceName]core.NodeName
 }
 
 func newConf() *conf {
-	return &conf{standby: map[core.NodeName]bool{}, unmanaged: map[core.ServiceName]bool{}, stopped: map[string]bool{}, moves: map[core.ServiceName]core.NodeName{}}
+	return &conf{
+		standby: map[core.NodeName]bool{}, unmanaged: map[core.ServiceName]bool{}, stopped: map[string]bool{}, provisional: map[string]bool{},
+		moves: map[core.ServiceName]core.NodeName{},
+	}
 }
+
+// disable sets the target-role of a resource as an administrator does.
+func (c *conf) disable(id string) {
+	c.stopped[id] = true
+	delete(c.provisional, id)
+}
+
+func (c *conf) isStoppedProvisionally(id string) bool { return c.stopped[id] && c.provisional[id] }
 
 func (c conf) change(f func(*conf)) *conf {
 	c.standby, c.unmanaged, c.stopped, c.moves = maps.Clone(c.standby), maps.Clone(c.unmanaged), maps.Clone(c.stopped), maps.Clone(c.moves)
+	c.provisional = maps.Clone(c.provisional)
 	f(&c)
 	c.version++
 	return &c

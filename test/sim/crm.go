@@ -59,6 +59,9 @@ func (t tools) addResource(s *crm.Status, id string) {
 	if t.n.cib.stopped[id] {
 		r.TargetRole = "Stopped"
 	}
+	if t.n.cib.isStoppedProvisionally(id) {
+		r.TargetRole = crm.ProvisionalRole
+	}
 	for _, m := range t.n.view {
 		if m.pcmk == nil {
 			continue
@@ -124,9 +127,31 @@ func (t tools) Enable(ctx context.Context, resource string, on bool) error {
 	_, id := t.n.w.ordered(resource)
 	return t.change(ctx, func(c *conf) {
 		if delete(c.stopped, id); !on {
-			c.stopped[id] = true
+			c.disable(id)
 		}
 	})
+}
+
+func (t tools) StopProvisionally(ctx context.Context, resource string) error {
+	_, id := t.n.w.ordered(resource)
+	return t.change(ctx, func(c *conf) {
+		c.stopped[id] = true
+		c.provisional[id] = true
+	})
+}
+
+func (t tools) WithdrawStop(ctx context.Context, resource string) error {
+	_, id := t.n.w.ordered(resource)
+	return t.change(ctx, func(c *conf) {
+		if c.isStoppedProvisionally(id) {
+			delete(c.stopped, id)
+		}
+	})
+}
+
+func (t tools) ConfirmStop(ctx context.Context, resource string) error {
+	_, id := t.n.w.ordered(resource)
+	return t.change(ctx, func(c *conf) { delete(c.provisional, id) })
 }
 
 func (t tools) Standby(ctx context.Context, node core.NodeName, on bool) error {

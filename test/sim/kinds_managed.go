@@ -58,7 +58,7 @@ var pacemakerCommands = []command{
 	{name: "op-move", begin: configured(func(c *conf, n *node, s core.ServiceName) { c.moves[s] = n.name }, func(c *conf, _ *node, s core.ServiceName) { delete(c.moves, s) })},
 	{name: "op-unmanage", begin: configured(func(c *conf, _ *node, s core.ServiceName) { c.unmanaged[s] = true }, func(c *conf, _ *node, s core.ServiceName) { delete(c.unmanaged, s) })},
 	{name: "op-maintenance-mode", begin: configured(func(c *conf, _ *node, _ core.ServiceName) { c.maintenance = true }, func(c *conf, _ *node, _ core.ServiceName) { c.maintenance = false })},
-	{name: "op-stop-container", begin: configured(func(c *conf, _ *node, s core.ServiceName) { c.stopped[containerOf(s)] = true }, func(c *conf, _ *node, s core.ServiceName) { delete(c.stopped, containerOf(s)) })},
+	{name: "op-stop-container", begin: configured(func(c *conf, _ *node, s core.ServiceName) { c.disable(containerOf(s)) }, func(c *conf, _ *node, s core.ServiceName) { delete(c.stopped, containerOf(s)) })},
 	{name: "op-cleanup", begin: cleanup},
 	{name: "controller-stopped", begin: configured(func(c *conf, _ *node, _ core.ServiceName) { c.stopped[controllerID] = true }, func(c *conf, _ *node, _ core.ServiceName) { delete(c.stopped, controllerID) })},
 	{name: "cluster-stop", begin: clusterStop},

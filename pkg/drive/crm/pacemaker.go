@@ -139,8 +139,10 @@ func Stop(ctx context.Context, resource string) error {
 	return run(ctx, queryTimeout, "set target-role of "+resource, stopCommand(resource)...)
 }
 
-func stopCommand(resource string) []string {
-	return []string{"crm_resource", "--resource", resource, "--meta", "--set-parameter", "target-role", "--parameter-value", "Stopped"}
+func stopCommand(resource string) []string { return targetRoleCommand(resource, "Stopped") }
+
+func targetRoleCommand(resource, role string) []string {
+	return []string{"crm_resource", "--resource", resource, "--meta", "--set-parameter", "target-role", "--parameter-value", role}
 }
 
 func startCommand(resource string) []string {

@@ -161,6 +161,18 @@ func (crmTools) Enable(ctx context.Context, resource string, on bool) error {
 	return crm.Stop(ctx, resource)
 }
 
+func (crmTools) StopProvisionally(ctx context.Context, resource string) error {
+	return crm.StopProvisionally(ctx, resource)
+}
+
+func (crmTools) WithdrawStop(ctx context.Context, resource string) error {
+	return crm.WithdrawStop(ctx, resource)
+}
+
+func (crmTools) ConfirmStop(ctx context.Context, resource string) error {
+	return crm.ConfirmStop(ctx, resource)
+}
+
 func (crmTools) Standby(ctx context.Context, node core.NodeName, on bool) error {
 	return crm.Standby(ctx, string(node), on)
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
-	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
 )
 
 const (
@@ -42,6 +41,11 @@ type Orders interface {
 	Clear(ctx context.Context, r crm.Role, node core.NodeName) error
 	// Enable lets a resource run, or stops it until it is enabled again.
 	Enable(ctx context.Context, resource string, on bool) error
+	// StopProvisionally stops a resource. WithdrawStop undoes that, and ConfirmStop makes it a stop like that of Enable. Both
+	// change nothing if somebody has enabled or disabled the resource since.
+	StopProvisionally(ctx context.Context, resource string) error
+	WithdrawStop(ctx context.Context, resource string) error
+	ConfirmStop(ctx context.Context, resource string) error
 	Standby(ctx context.Context, node core.NodeName, on bool) error
 }
 
@@ -209,44 +213,6 @@ func (r request) destinations(ctx context.Context, state core.State, from core.N
 	return names, nil
 }
 
-// stop disables the service's resource, and waits until no node holds the service.
-func (r request) stop(ctx context.Context) (op.Answer, error) {
-	status, err := r.crm.ReadStatus(ctx)
-	if err != nil {
-		return op.Answer{}, err
-	}
-	resource, err := resourceOf(status, r.Service)
-	if err != nil {
-		return op.Answer{}, err
-	}
-	if err := r.checkStop(ctx, resource); err != nil {
-		return op.Answer{}, err
-	}
-	r.Progress.Say("Pacemaker: disable " + resource.Resource)
-	if err := r.crm.Enable(ctx, resource.Resource, false); err != nil {
-		return op.Answer{}, err
-	}
-	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
-		return r.awaitStop(ctx, resource, isDisabled(status, r.Service))
-	})
-}
-
-// awaitStop withdraws a stop that Pacemaker has not begun by the timeout, because that would take the service down whenever
-// its obstacle is removed. A resource that was disabled before the request stays so.
-func (r request) awaitStop(ctx context.Context, resource crm.Role, wasDisabled bool) (op.Answer, error) {
-	isReleased := func(s core.State) bool { return s.Services[r.Service].Grant == nil }
-	answer, err := r.await(ctx, fmt.Sprintf("%s is stopped and its volume is released", r.Service), isReleased)
-	wasIgnored := err == nil && answer.State == core.RequestFailed && r.running(r.Server.Cluster.State())
-	if !wasIgnored || wasDisabled {
-		return answer, err
-	}
-	if err := r.crm.Enable(context.WithoutCancel(ctx), resource.Resource, true); err != nil {
-		return op.Answer{}, fmt.Errorf("withdraw the stop of %s, which Pacemaker may still carry out: %w", r.Service, err)
-	}
-	answer.Text = fmt.Sprintf("Pacemaker has not begun to stop %s, so the request is withdrawn: `crm_mon -1` shows what it waits for", r.Service)
-	return answer, nil
-}
-
 // start enables the service's resource, and waits until the service responds. If keepone itself keeps the service
 // stopped, start lifts that first.
 func (r request) start(ctx context.Context, state core.State) (op.Answer, error) {
@@ -279,36 +245,6 @@ func (r request) enable(ctx context.Context) error {
 	}
 	r.Progress.Say("Pacemaker: enable " + resource.Resource)
 	return r.crm.Enable(ctx, resource.Resource, true)
-}
-
-// restart stops and starts the container. The volume stays on the node if it is a resource of its
-// own.
-func (r request) restart(ctx context.Context, state core.State) (op.Answer, error) {
-	if !r.running(state) {
-		return op.Answer{}, api.Refuse("%s is not running, so there is nothing to restart", r.Service)
-	}
-	if _, err := r.startable(ctx); err != nil {
-		return op.Answer{}, err
-	}
-	container := setup.Container(r.Service)
-	if err := r.checkStop(ctx, crm.Role{Resource: container}); err != nil {
-		return op.Answer{}, err
-	}
-	r.Progress.Say("Pacemaker: stop and start " + container)
-	kept := context.WithoutCancel(ctx)
-	if err := r.crm.Enable(kept, container, false); err != nil {
-		return op.Answer{}, errors.Join(err, r.crm.Enable(kept, container, true)) // Pacemaker may have disabled it in spite of the error
-	}
-	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
-		answer, err := r.await(ctx, "stopped", func(s core.State) bool { return !r.running(s) })
-		if started := r.crm.Enable(context.WithoutCancel(ctx), container, true); started != nil { // even if this daemon is exiting
-			return op.Answer{}, started
-		}
-		if err != nil || answer.State != core.RequestDone {
-			return answer, err
-		}
-		return r.await(ctx, fmt.Sprintf("%s responds again", r.Service), r.running)
-	})
 }
 
 func (r request) running(s core.State) bool {
@@ -498,29 +434,4 @@ func (r request) await(ctx context.Context, text string, done func(core.State) b
 		}
 		state, changed = r.Server.Cluster.Watch()
 	}
-}
-
-// rollBack stops and starts the service through Pacemaker. The request in State makes the next holder roll the
-// volume back.
-func (r request) rollBack(ctx context.Context) (op.Answer, error) {
-	resource, err := r.startable(ctx)
-	if err == nil {
-		err = r.checkStop(ctx, resource) // a committed rollback would happen at some later start
-	}
-	if err != nil {
-		return op.Answer{}, err
-	}
-	if err := r.Commit(ctx, r.Kind); err != nil {
-		return op.Answer{}, err
-	}
-	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
-		stopped, err := r.stop(ctx)
-		if started := r.enable(context.WithoutCancel(ctx)); started != nil { // even if this daemon is exiting
-			return op.Answer{}, started
-		}
-		if err != nil || stopped.State != core.RequestDone {
-			return stopped, err
-		}
-		return r.Follow(ctx)
-	})
 }

@@ -119,7 +119,36 @@ func (m *managed) ask(effect func(), format string, args ...any) error {
 	return nil
 }
 
-func (m *managed) ReadStatus(context.Context) (crm.Status, error) { return m.crm, m.fails["status"] }
+func (m *managed) ReadStatus(context.Context) (crm.Status, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	status := m.crm
+	status.Resources = slices.Clone(status.Resources)
+	return status, m.fails["status"]
+}
+
+// hasTargetRoleOf reports whether a primitive inherits the target-role of a resource.
+func hasTargetRoleOf(r crm.Resource, resource string) bool {
+	id, _, _ := strings.Cut(r.ID, ":")
+	return id == strings.TrimSuffix(resource, "-clone")
+}
+
+func (m *managed) targetRole(resource string) string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	at := slices.IndexFunc(m.crm.Resources, func(r crm.Resource) bool { return hasTargetRoleOf(r, resource) })
+	return m.crm.Resources[at].TargetRole
+}
+
+func (m *managed) setTargetRole(resource, role string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i, r := range m.crm.Resources {
+		if hasTargetRoleOf(r, resource) {
+			m.crm.Resources[i].TargetRole = role
+		}
+	}
+}
 
 func (m *managed) Move(_ context.Context, r crm.Role, node core.NodeName, _ time.Duration) error {
 	return m.ask(func() { m.move(node) }, "move %s to %s", r.Resource, node)
@@ -130,7 +159,29 @@ func (m *managed) Clear(_ context.Context, r crm.Role, node core.NodeName) error
 }
 
 func (m *managed) Enable(_ context.Context, resource string, on bool) error {
+	m.setTargetRole(resource, map[bool]string{false: "Stopped"}[on])
 	return m.ask(func() { m.move(map[bool]core.NodeName{true: "a"}[on]) }, "enable %s %t", resource, on)
+}
+
+func (m *managed) StopProvisionally(_ context.Context, resource string) error {
+	m.setTargetRole(resource, crm.ProvisionalRole)
+	return m.ask(func() { m.move("") }, "stop %s", resource)
+}
+
+func (m *managed) WithdrawStop(_ context.Context, resource string) error {
+	if m.targetRole(resource) != crm.ProvisionalRole {
+		return nil
+	}
+	m.setTargetRole(resource, "")
+	return m.ask(func() { m.move("a") }, "withdraw %s", resource)
+}
+
+func (m *managed) ConfirmStop(_ context.Context, resource string) error {
+	if m.targetRole(resource) != crm.ProvisionalRole {
+		return nil
+	}
+	m.setTargetRole(resource, "Stopped")
+	return m.ask(func() {}, "confirm %s", resource)
 }
 
 func (m *managed) Standby(_ context.Context, node core.NodeName, on bool) error {
@@ -216,7 +267,7 @@ func TestWithPacemaker(t *testing.T) {
 			ask:    op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "b"}, err: "keepone maintenance off",
 		},
 		"stop": {
-			ask: op.Request{Kind: core.RequestStop, Service: "one"}, did: []string{"enable rbd-one-clone false"}, answer: "one is stopped and its volume is released",
+			ask: op.Request{Kind: core.RequestStop, Service: "one"}, did: []string{"stop rbd-one-clone", "confirm rbd-one-clone"}, answer: "one is stopped and its volume is released",
 		},
 		"start": {
 			before: func(m *managed) { m.move("") },
@@ -224,12 +275,12 @@ func TestWithPacemaker(t *testing.T) {
 		},
 		"restart": {
 			ask: op.Request{Kind: core.RequestRestart, Service: "one"},
-			did: []string{"enable container-one false", "enable container-one true"}, answer: "one responds again",
+			did: []string{"stop container-one", "withdraw container-one"}, answer: "one responds again",
 		},
 		"restart that Pacemaker refuses": {
-			before: func(m *managed) { m.fails["enable container-one false"] = failed },
+			before: func(m *managed) { m.fails["stop container-one"] = failed },
 			ask:    op.Request{Kind: core.RequestRestart, Service: "one"},
-			did:    []string{"enable container-one false", "enable container-one true"}, err: "no DC",
+			did:    []string{"stop container-one", "withdraw container-one"}, err: "no DC",
 		},
 		"failover": {
 			ask: op.Request{Kind: core.RequestFailover, Service: "one"}, err: "keepone fence NODE",

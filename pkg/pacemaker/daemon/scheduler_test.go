@@ -80,7 +80,7 @@ func TestWithoutTheSchedulerOnlyADrainIsRefused(t *testing.T) {
 
 func TestStopThatPacemakerDoesNotBeginIsWithdrawn(t *testing.T) {
 	for targetRole, want := range map[string][]string{
-		"":        {"enable container-one false", "enable container-one true"},
+		"":        {"stop container-one", "withdraw container-one"},
 		"Stopped": {"enable container-one false"}, // an administrator's setting stays
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestStopIsWithdrawnAfterItsCallerHasLeft(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if want := []string{"enable container-one false", "enable container-one true"}; !slices.Equal(m.did, want) {
+		if want := []string{"stop container-one", "withdraw container-one"}; !slices.Equal(m.did, want) {
 			t.Errorf("Pacemaker got %q, want %q", m.did, want)
 		}
 	})

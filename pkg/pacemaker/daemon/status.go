@@ -65,7 +65,7 @@ func addResources(f *pacemaker.Facts, s crm.Status, fileSystems []string) (ours 
 
 // disabled returns what an operator disabled: the resource, or the group or clone that it is in.
 func disabled(r crm.Resource) string {
-	if r.TargetRole != "Stopped" {
+	if !r.IsDisabled() {
 		return ""
 	}
 	return slices.Concat(r.Parents, []string{r.ID})[0]
