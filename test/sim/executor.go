@@ -275,6 +275,20 @@ func (a attributes) Delete(_ context.Context, name string) error {
 	return a.update(name, attribute{gone: true})
 }
 
+func (a attributes) OfOthers(_ context.Context, name string) ([]string, error) {
+	if a.n.pcmk == nil {
+		return nil, errAttrd
+	}
+	var values []string
+	known := a.n.pcmk.attributeValues()
+	for _, m := range a.n.partners() {
+		if m != a.n {
+			values = append(values, known[m.name][name])
+		}
+	}
+	return values, nil
+}
+
 func (a attributes) update(name string, v attribute) error {
 	n := a.n
 	if n.pcmk == nil {

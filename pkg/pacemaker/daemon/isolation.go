@@ -3,23 +3,18 @@ package daemon
 import (
 	"context"
 	"slices"
-	"strconv"
 	"sync"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
 // A node can lose keepone's leader and stay a member of corosync, for example if corosync has its own network. The leader
 // then can't tell it to give up a service, and Pacemaker sees no reason to move one. Only the attributes of the other
 // nodes show that a leader exists, because a node without one withdraws them.
-
-// isolatedAfter races the withdrawal of the attributes of a node without a leader. That is slowest if its keeponed is dead,
-// when it takes the interval of the controller's monitor and that monitor's wait for a restart.
-const isolatedAfter = 20 * time.Second
 
 const reasonIsolated = "no leader responds to this node, although other nodes have one"
 
@@ -48,7 +43,7 @@ func (i *isolation) hasLasted(now boottime.Time, service core.ServiceName) bool 
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	since, exists := i.since[service]
-	return exists && now.Sub(since) >= isolatedAfter
+	return exists && now.Sub(since) >= pacemaker.IsolatedAfter
 }
 
 // WatchIsolation notices that this node has lost the leader while others have one. It runs until ctx is cancelled, and
@@ -75,8 +70,8 @@ func (n *Node) eligibleOnlyElsewhere(ctx context.Context, tools Tools) []core.Se
 	var services []core.ServiceName
 	for _, service := range spec.Services {
 		isEligiblePeer := func(node crm.Node) bool {
-			score, _ := strconv.Atoi(status.Attributes[node.Name][core.ElectionAttribute(service.Name)]) // 0 if it is not set
-			return node.Name != string(n.Name) && node.Online && score > 0
+			value := status.Attributes[node.Name][core.ElectionAttribute(service.Name)]
+			return node.Name != string(n.Name) && node.Online && pacemaker.ShowsEligible(value)
 		}
 		if slices.ContainsFunc(status.Nodes, isEligiblePeer) {
 			services = append(services, service.Name)

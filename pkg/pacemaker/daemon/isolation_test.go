@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/crm"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
 // bootedAt is a daemon that only has a clock.
@@ -87,7 +88,7 @@ func TestHolderWithoutALeaderGivesUpOnlyWhatAnotherNodeCanStart(t *testing.T) {
 			c.peer.began = time.Now()
 			go n.WatchIsolation(t.Context(), c.peer)
 
-			time.Sleep(isolatedAfter - time.Second)
+			time.Sleep(pacemaker.IsolatedAfter - time.Second)
 			if !n.Eligible()["one"].OK {
 				t.Errorf("%s: it has given up before the others could withdraw their attributes", name)
 			}

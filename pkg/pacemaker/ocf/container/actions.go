@@ -111,8 +111,8 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	default:
 		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the container of %s is neither running nor completely stopped: %s", a.name(), seen.Words())
 	}
-	if seen.Record.Marks.Paused && a.staysPausedWithoutDaemon(ctx, n) {
-		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "%s is paused because its lease has expired, and keeponed is dead: see `systemctl status keeponed`", a.name())
+	if seen.Record.Marks.Paused && a.mustGiveUp(ctx, c, n, seen) {
+		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "%s is paused while another node could run it, and keeponed is dead: see `systemctl status keeponed`", a.name())
 	}
 	if c.Depth < pacemaker.DepthVolume {
 		return ocf.Success, nil
@@ -140,17 +140,4 @@ func (a *agent) deep(ctx context.Context, n node.Node, seen node.Seen, depth int
 		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the volume of %s disappeared while the container was running: %s", a.name(), seen.Words())
 	}
 	return ocf.Success, nil
-}
-
-// daemonRestartTime is how long the monitor of a paused container waits for keeponed. It races the monitor's timeout.
-const daemonRestartTime = 8 * time.Second
-
-// staysPausedWithoutDaemon reports whether the container stays paused while keeponed does not come back. Only keeponed tells
-// Pacemaker that this node has lost its leader, so the service would not move before the pause has reached its limit.
-func (a *agent) staysPausedWithoutDaemon(ctx context.Context, n node.Node) bool {
-	if _, err := n.Awake(ctx, daemonRestartTime); err == nil {
-		return false
-	}
-	seen, err := n.Look(a.name())
-	return err == nil && seen.Record.Marks.Paused
 }

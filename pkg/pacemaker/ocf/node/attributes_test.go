@@ -34,3 +34,24 @@ func TestUpdater(t *testing.T) {
 		t.Errorf("%q %v", log, err)
 	}
 }
+
+func TestAttributesOfOtherNodes(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	const script = `#!/bin/sh
+echo 'name="keepone-one" host="n1" value="100"'
+[ -n "$OCF_RESKEY_CRM_meta_on_node" ] && exit # as Pacemaker 2.1.5
+echo 'name="keepone-one" host="n2" value="0"'
+echo 'name="keepone-one" host="n3" value="50"'
+`
+	if err := os.WriteFile(filepath.Join(dir, "attrd_updater"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for self, want := range map[string]string{"n1": "0 50", "n1.example.org": "", "": ""} {
+		t.Setenv(ownNodeVariable, self)
+		values, err := updater{}.OfOthers(t.Context(), "keepone-one")
+		if got := strings.Join(values, " "); got != want || (err != nil) != (want == "") {
+			t.Errorf("on %q: %q, %v", self, got, err)
+		}
+	}
+}

@@ -44,6 +44,7 @@ type World struct {
 	NoProbe error
 
 	Attributes map[string]string
+	OfOthers   []string // the values of any attribute on the other nodes
 	NoCluster  error
 
 	mu   sync.Mutex
@@ -266,6 +267,10 @@ func (a attributes) Delete(_ context.Context, name string) error {
 		delete(a.w.Attributes, name)
 	}
 	return a.w.NoCluster
+}
+
+func (a attributes) OfOthers(context.Context, string) ([]string, error) {
+	return a.w.OfOthers, a.w.NoCluster
 }
 
 // Golden compares text with a file in the test's testdata. GOLDEN=write writes the file.
