@@ -22,6 +22,8 @@ const MethodBackup = "backup"
 func (s *Server) handleBackups() {
 	requests.Handle(s.Server, MethodBackup, api.AccessChange, s.backup)
 	requests.Handle(s.Server, MethodListBackups, api.AccessRead, s.listBackups)
+	requests.Handle(s.Server, MethodPrepareBackups, api.AccessChange, s.prepareBackups)
+	requests.Handle(s.Server, MethodBackupKey, api.AccessChange, s.backupKey)
 	requests.HandleWork(s.Server, workBackup, s.backupHere)
 	requests.HandleWork(s.Server, workBackupSnapshot, s.takeForBackup)
 }
@@ -35,9 +37,12 @@ type BackupRequest struct {
 	FullAfter int  // number of incremental backups after which the next one is full
 	Keep      int  // number of full backups that are kept, with the incremental ones after each
 
-	// HasFullAfter and HasKeep mean that the operator has chosen the number. Without a Place, it overrides the schedule's.
+	// HasFullAfter and HasKeep mean that the operator has chosen the number. It overrides that of the schedule.
 	HasFullAfter bool `json:",omitempty"`
 	HasKeep      bool `json:",omitempty"`
+
+	Claim  bool `json:",omitempty"` // take over a place that has the backups of another cluster or volume
+	Verify bool `json:",omitempty"` // read all earlier backups again
 }
 
 // BackupDone is a backup that is complete and was read back.
@@ -47,6 +52,7 @@ type BackupDone struct {
 	Bytes uint64
 	File  string
 	Busy  bool `json:",omitempty"` // another node is making it
+	Plain bool `json:",omitempty"` // in a directory that is not encrypted
 }
 
 // backupSnapshots takes and removes snapshots of a service's volume, by the names that the image has.
@@ -105,9 +111,11 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 	case spec == nil:
 		return nil, requests.NoService(request.Service)
 	case request.Place == (core.BackupPlace{}) && spec.Backup.Place.To == "":
-		return nil, api.Refuse("the cluster document has no [service.backup] for %s: specify a destination with --to", request.Service)
+		return nil, api.Refuse("the cluster document has no [service.backup] destination for %s: specify one with --to", request.Service)
 	case request.Place == (core.BackupPlace{}):
 		request.Place = spec.Backup.Place
+	}
+	if isSameDestination(request.Place.To, spec.Backup.Place.To) { // other defaults would remove what the schedule keeps
 		if !request.HasFullAfter {
 			request.FullAfter = spec.Backup.FullAfter
 		}
@@ -124,7 +132,7 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 	if err := request.Place.Check(); err != nil {
 		return nil, api.Refuse("%v", err)
 	}
-	place, err := s.openPlace(request.Place)
+	place, err := config.OpenPlace(request.Place, s.unseal)
 	if err != nil {
 		return nil, err
 	}
@@ -136,13 +144,9 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 			Ceph: s.Jobs.Ceph, Volume: spec.Volume, Service: request.Service, Place: place, Prepare: request.Prepare, Full: request.Full,
 			FullAfter: request.FullAfter, Keep: request.Keep, Epoch: borrowedEpoch(state.Services[request.Service]),
 			NodeNumber: s.nodeNumber(&state, spec.Volume), Document: document,
+			Cluster: state.Cluster, Claim: request.Claim, Verify: request.Verify,
 		},
 	}, nil
-}
-
-// openPlace decrypts the secrets of a place for backups.
-func (s *Server) openPlace(p core.BackupPlace) (core.BackupPlace, error) {
-	return config.OpenPlace(p, func(sealed string) (string, error) { return s.Keys.Unseal(sealed) })
 }
 
 // backupRun is one backup.
@@ -157,6 +161,27 @@ type backupRun struct {
 	done      *BackupDone
 }
 
+// findKey gives the job the key of its directory. It runs the helper only if the cluster does not know the directory yet.
+func (b *backupRun) findKey(ctx context.Context) error {
+	if !b.job.Place.IsDirectory() {
+		return nil
+	}
+	state := b.server.Cluster.State()
+	stored, err := b.server.keyOf(&state, b.job.Place.To)
+	if err != nil {
+		return err
+	}
+	mayBeEncrypted := stored.Key != "" && !stored.InUse // its preparation may have been interrupted
+	if !b.job.Prepare && b.job.Place.Key == "" && !mayBeEncrypted {
+		b.job.Place.Key = stored.Key
+		return nil
+	}
+	prepared, err := b.server.prepareDirectory(ctx, b.job, b.say)
+	b.job.Place.Key = prepared.Key
+	b.job.Prepare = false
+	return err
+}
+
 // run makes the backup, and adds its result to the history unless it was refused.
 func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, error) {
 	b.say = say
@@ -165,6 +190,9 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 		return BackupDone{}, err
 	}
 	defer backup.End()
+	if err := b.findKey(ctx); err != nil {
+		return BackupDone{}, err
+	}
 	err = b.server.Jobs.BackUp(ctx, b.job, func(news BackupNews) error { return b.follow(ctx, news) })
 	if errors.Is(err, worker.ErrControl) && ctx.Err() == nil {
 		b.cleanUp(ctx)
@@ -178,7 +206,8 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 	if err != nil {
 		return BackupDone{}, err
 	}
-	b.server.noteBackup(ctx, b.job.Service, backupResult{Time: b.done.Time.UTC(), To: b.job.Place.String()})
+	b.done.Plain = b.job.Place.IsDirectory() && b.job.Place.Key == ""
+	b.server.noteBackup(ctx, b.job.Service, backupResult{Time: b.done.Time.UTC(), To: b.job.Place.String(), Plain: b.done.Plain})
 	return *b.done, nil
 }
 
@@ -204,6 +233,9 @@ func (b *backupRun) follow(ctx context.Context, news BackupNews) error {
 	}
 	if news.Done != nil {
 		b.done = news.Done
+	}
+	if news.Health != nil {
+		b.server.noteHealth(ctx, b.job.Service, b.job.Place, *news.Health)
 	}
 	for _, name := range news.Remove {
 		if err := b.snapshots.Remove(ctx, b.job.Service, name); err != nil { // the next backup tries again

@@ -32,10 +32,12 @@ func (s *Server) doctorBackups(ctx context.Context) []op.Check {
 		newest := newestBackup(snapshot, spec.Name, results[name].Value)
 		check := op.Check{What: "backup of " + name}
 		findings := backupProblems(&snapshot.State, name, newest)
+		if damage, has := damageOf(&snapshot.State, spec.Name); has && damage.isUrgent() {
+			findings = append(findings, damage.finding(name))
+		}
 		switch {
 		case len(findings) > 0:
-			problem := findings[0].Problem()
-			check.Text = problem.Text + ". " + problem.Next
+			check.Text = checkText(findings[0])
 			if !hasRun(snapshot.State.Services[spec.Name]) {
 				check.Needs = op.NeedsImage
 			}
@@ -47,7 +49,34 @@ func (s *Server) doctorBackups(ctx context.Context) []op.Check {
 		}
 		checks = append(checks, check)
 	}
+	for _, f := range unsavedKeys(&snapshot.State) {
+		checks = append(checks, op.Check{What: "key of backups", Text: checkText(f)})
+	}
 	return checks
+}
+
+func checkText(f report.Finding) string {
+	problem := f.Problem()
+	return terminal.WithFullStop(problem.Text) + " " + problem.Next
+}
+
+// backupNotices returns what is worth knowing about a service's backups, although the newest one can be restored.
+func backupNotices(state *core.State, service string) []report.Finding {
+	var findings []report.Finding
+	if damage, has := damageOf(state, core.ServiceName(service)); has && !damage.isUrgent() {
+		findings = append(findings, damage.finding(service))
+	}
+	newest, _ := backupTable.Get(state, service)
+	canEncrypt := state.Level >= core.LevelSafeDefaults
+	if newest.Value.Plain && canEncrypt {
+		findings = append(findings, report.Finding{
+			Kind: report.KindBackup, Subject: report.AboutService(service), Variant: "plain",
+			Title:  report.Its("backups in %s are not encrypted", newest.Value.To),
+			Effect: "Whoever has access to them can read the secrets of the front-end, and can replace them",
+			Steps:  []string{"run `keepone volume backup encrypt --to " + newest.Value.To + "`"},
+		})
+	}
+	return findings
 }
 
 // hasRun reports whether a service has ever passed its probes. Before that it may have no volume.

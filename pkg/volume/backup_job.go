@@ -8,6 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
 // BackupJob is the request for `keeponed helper backup`: back a volume up. It is a line of JSON on standard input,
@@ -21,6 +22,14 @@ type BackupJob struct {
 	Full      bool // make a full backup in any case
 	FullAfter int  // number of incremental backups after which the next one is full
 	Keep      int  // number of full backups that are kept, with the incremental ones after each
+	// Cluster is the cluster's ID. Without Claim, the job refuses a place with the backups of another cluster or volume.
+	Cluster string
+	Claim   bool `json:",omitempty"`
+	Verify  bool `json:",omitempty"` // read all earlier backups again, not only those that are due
+	// PrepareOnly makes no backup, and needs no volume. With Encrypt, it converts a plain directory.
+	PrepareOnly bool `json:",omitempty"`
+	Encrypt     bool `json:",omitempty"`
+	MayBePlain  bool `json:",omitempty"` // PrepareOnly accepts a plain directory, although the place has a key
 	// Document is the cluster document without passwords.
 	Document string `json:",omitempty"`
 	// TidyOnly makes no backup. It reports what an interrupted one has left.
@@ -39,6 +48,10 @@ type BackupNews struct {
 	Take    string          `json:",omitempty"`
 	Done    *BackupDone     `json:",omitempty"`
 	Failure *worker.Failure `json:",omitempty"`
+	// Health comes with Done, and with a Failure after the verification.
+	Health *backup.Health `json:",omitempty"`
+	// Prepared is the result of a PrepareOnly job.
+	Prepared *Prepared `json:",omitempty"`
 }
 
 // BackupGo lets the helper continue: the snapshot is taken. Without it, the helper exits when standard input does.
@@ -69,7 +82,7 @@ func RunBackup(ctx context.Context, h worker.Helpers, job BackupJob, each func(B
 		default:
 			_ = helper.Send(BackupGo{Taken: time.Now()}) // Wait notices if the helper has exited
 		}
-		return worker.Outcome{Done: news.Done != nil || job.TidyOnly, Failure: news.Failure}
+		return worker.Outcome{Done: news.Done != nil || news.Prepared != nil || job.TidyOnly, Failure: news.Failure}
 	})
 	switch {
 	case errors.Is(err, worker.ErrInterrupted):

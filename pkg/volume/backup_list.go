@@ -43,7 +43,7 @@ func (s *Server) listBackups(ctx context.Context, _ requests.Caller, request Lis
 	case spec == nil:
 		return BackupList{}, requests.NoService(request.Service)
 	case spec.Backup.Place.To == "":
-		return BackupList{}, api.Refuse("the cluster document has no [service.backup] for %s", request.Service)
+		return BackupList{}, api.Refuse("the cluster document has no [service.backup] destination for %s", request.Service)
 	}
 	place, err := s.openPlace(spec.Backup.Place)
 	if err != nil {

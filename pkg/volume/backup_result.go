@@ -3,6 +3,7 @@ package volume
 import (
 	"context"
 	"errors"
+	"path"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -19,6 +20,7 @@ type backupResult struct {
 	Time    time.Time `json:",omitzero"` // wall clock; zero if there is none
 	To      string    `json:",omitempty"`
 	Failure string    `json:",omitempty"` // of a later attempt by the schedule
+	Plain   bool      `json:",omitempty"` // To is a directory that is not encrypted
 }
 
 // noteBackup records a backup that was read back, or an attempt by the schedule that failed. Below the level that
@@ -42,7 +44,7 @@ func (r backupResult) command(s *core.State, service core.ServiceName) (core.Com
 	last, reason := row.Value, ""
 	switch {
 	case r.Failure != "":
-		r.Time, r.To = last.Time, last.To
+		r.Time, r.To, r.Plain = last.Time, last.To, last.Plain
 		if last.Failure == "" {
 			reason = core.BackupFailed + r.Failure
 		}
@@ -57,6 +59,29 @@ func (r backupResult) command(s *core.State, service core.ServiceName) (core.Com
 		put.Facts = backupFacts(r.Failure != "")
 	}
 	return put, err
+}
+
+// noteEncrypted records that the newest backups in a directory are no longer plain.
+func (s *Server) noteEncrypted(ctx context.Context, to string) error {
+	for _, spec := range s.Cluster.State().Spec.Services {
+		err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+			row, _ := backupTable.Get(state, string(spec.Name))
+			if !row.Value.Plain || !isSameDestination(row.Value.To, to) {
+				return nil, nil
+			}
+			row.Value.Plain = false
+			return backupTable.Put(state, string(spec.Name), row.Value)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isSameDestination compares two values of BackupPlace.To, without their passwords and a final slash.
+func isSameDestination(a, b string) bool {
+	return path.Clean(publicText(a)) == path.Clean(publicText(b))
 }
 
 // publicText returns a string that fits into a row and is safe for every caller to read.

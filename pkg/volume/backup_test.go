@@ -142,6 +142,8 @@ func TestOptionsOverrideTheSchedule(t *testing.T) {
 		{BackupRequest{FullAfter: 30, Keep: 2}, 6, 3},
 		{BackupRequest{FullAfter: 30, Keep: 10, HasKeep: true}, 6, 10},
 		{BackupRequest{Keep: 2, HasFullAfter: true}, 0, 3},
+		{BackupRequest{Place: core.BackupPlace{To: "/mnt/"}, FullAfter: 30, Keep: 2}, 6, 3},
+		{BackupRequest{Place: core.BackupPlace{To: "/usb"}, FullAfter: 30, Keep: 2}, 30, 2},
 	} {
 		c.request.Service = "one"
 		b, err := handled(&Server{Server: &requests.Server{Cluster: scheduledBackups{}}}).newBackup(requests.Caller{}, c.request)

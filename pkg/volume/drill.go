@@ -59,7 +59,7 @@ func (s *Server) drillRestore(ctx context.Context, c requests.Caller, request Dr
 		request.From = &spec.Backup.Place
 	}
 	if request.From.To == "" {
-		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] for %s: specify the location of its backups with --from", request.Service)
+		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] destination for %s: specify the location of its backups with --from", request.Service)
 	}
 	if err := request.From.Check(); err != nil {
 		return RestoreDrilled{}, api.Refuse("%v", err)
@@ -92,6 +92,9 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, request Dri
 	s.Log.Info("restore drill started", "service", string(request.Service), "from", from.String(), "by", by)
 	began := time.Now()
 	result, left, err := s.DrillRestore(ctx, daemon, *spec, from, say)
+	if result.Failure != "" {
+		s.noteFailedRestore(ctx, request.Service, from)
+	}
 	answer := RestoreDrilled{
 		Node: s.Node, From: from.String(), Backup: result.Backup, Restore: result.Restore, Start: result.Start, Failure: result.Failure,
 		NoProbe: result.NoProbe,

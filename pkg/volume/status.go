@@ -31,7 +31,7 @@ const (
 // Status is this feature's part of a status.
 var Status = report.Feature{
 	ServiceFields: []report.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
-	Alerts: []report.Alert{backupAlert},
+	Alerts: []report.Alert{backupAlert, damageAlert},
 	Metrics: []report.Metric{
 		{Name: "backup_age_seconds", Help: "Age of the newest backup that was read back. Missing if there is none.", Labels: []string{"service"}, Collect: collectAge},
 		{
@@ -66,7 +66,9 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 		list.Report(report.RankMinor, spaceProblems(svc)...)
 		list.Report(report.RankAtRisk, snapshotProblems(snapshot, svc)...)
 		list.Report(report.RankAtRisk, shareProblems(snapshot, svc)...)
+		list.Report(report.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
 	}
+	list.Report(report.RankMinor, unsavedKeys(&snapshot.State)...)
 }
 
 func printService(p *terminal.Printer, svc report.Service) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,6 +29,9 @@ type snapshots struct {
 }
 
 func (c *Cluster) BackUp(ctx context.Context, n *lab.Node, want string, args ...string) error {
+	if slices.Contains(args, "--init") && !c.BeginsWithOlderPrograms() {
+		args = append(args, "--key-file", BackupFolder+".key")
+	}
 	out, err := c.Keepone(ctx, n, append([]string{"volume", "backup", Service, "--to", BackupFolder}, args...)...)
 	if err != nil {
 		return err
@@ -35,10 +39,10 @@ func (c *Cluster) BackUp(ctx context.Context, n *lab.Node, want string, args ...
 	return Contains("the backup", out, []string{want, "It was read back"})
 }
 
-// ScheduleBackups adds a schedule to the cluster document, and prepares its directory.
+// ScheduleBackups adds a schedule to the cluster document, and prepares a plain directory for it, as an earlier release has.
 func ScheduleBackups(c *Cluster) {
 	c.Document = strings.Replace(c.Document, NoBackups, "[service.backup]\nto = \""+BackupFolder+"\"\nevery = \"1h\"\n", 1)
-	if _, err := backup.Prepare(c.Shared("keepone")); err != nil {
+	if _, err := backup.Prepare(c.Shared("keepone"), ""); err != nil {
 		c.Logf("prepare the directory for backups: %v", err) // the case then fails
 	}
 }

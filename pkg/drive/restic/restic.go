@@ -29,6 +29,7 @@ type Repository struct {
 var (
 	ErrNotInstalled = errors.New("restic is not installed: apt install restic")
 	ErrNone         = errors.New("no restic repository")
+	ErrCorrupt      = errors.New("restic found corrupt data")
 )
 
 // host is in each snapshot, so that it does not depend on the node that makes the backup.
@@ -70,6 +71,9 @@ func (r Repository) run(ctx context.Context, in io.Reader, out io.Writer, args .
 	if cause == "" {
 		return err
 	}
+	if failed.Code > 0 && corrupt.MatchString(cause) {
+		return fmt.Errorf("%w: %s", ErrCorrupt, cause)
+	}
 	if failed.Code < 0 { // its time was over
 		return fmt.Errorf("restic gave up: %w: %s", failed.Err, cause)
 	}
@@ -102,6 +106,9 @@ func (r Repository) environment(get func(string) string) []string {
 // missing matches the cause if a repository does not exist, as versions before 0.17 print it for each
 // kind of store.
 var missing = regexp.MustCompile(`unable to open config file: .*(does not exist|doesn't exist|no such file or directory|object not found|404)`)
+
+// corrupt matches the cause if stored data has changed.
+var corrupt = regexp.MustCompile(`ciphertext verification failed`)
 
 // retried matches what restic prints before it tries again.
 var retried = regexp.MustCompile(` returned error, retrying after [^:]*: `)

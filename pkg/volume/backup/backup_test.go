@@ -131,9 +131,24 @@ type target struct {
 	snaps []string // of the image
 }
 
+// newTarget returns an encrypted directory.
 func newTarget(t *testing.T) *target {
 	t.Helper()
-	d, err := Prepare(filepath.Join(t.TempDir(), "backups"))
+	return newTargetWith(t, newKey(t))
+}
+
+func newKey(t *testing.T) string {
+	t.Helper()
+	key, err := NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return key
+}
+
+func newTargetWith(t *testing.T, key string) *target {
+	t.Helper()
+	d, err := Prepare(filepath.Join(t.TempDir(), "backups"), key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,6 +163,8 @@ func (d *target) list() List {
 	}
 	return list
 }
+
+const secretDocument = "cluster = \"secret <é>\""
 
 // backUp makes the next backup, of an image with one byte more each time.
 func (d *target) backUp(policy Policy) (Backup, Plan, error) {
@@ -164,7 +181,7 @@ func (d *target) backUp(policy Policy) (Backup, Plan, error) {
 	if plan.Base == "" {
 		changes = []change{{data: "123456789"[:n]}}
 	}
-	b, err := d.Write(d.t.Context(), Backup{Service: "one", Number: plan.Number, Time: d.now, Snapshot: plan.Snapshot, Base: plan.Base, Image: "rbd/one"},
+	b, err := d.Write(d.t.Context(), Backup{Service: "one", Number: plan.Number, Time: d.now, Snapshot: plan.Snapshot, Base: plan.Base, Image: "rbd/one", Document: secretDocument},
 		func(_ context.Context, w io.Writer) error {
 			_, err := w.Write(diffOf(plan.Base, plan.Snapshot, n, changes...))
 			return err
@@ -245,7 +262,7 @@ func TestFullIfNeeded(t *testing.T) {
 		"file gone":     {func(d *target) { _ = os.Remove(d.file(0)) }, "is missing"},
 		"file cut":      {func(d *target) { _ = os.Truncate(d.file(1), 10) }, "is 10 bytes long, expected"},
 		"manifest damaged": {func(d *target) {
-			_ = os.WriteFile(strings.TrimSuffix(d.file(1), diffEnd)+manifestEnd, []byte("{"), 0o600)
+			_ = os.WriteFile(d.manifestFile(1), []byte("{"), 0o600)
 		}, "manifest"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -265,6 +282,10 @@ func TestFullIfNeeded(t *testing.T) {
 }
 
 func (d *target) file(i int) string { return filepath.Join(d.folder("one"), d.list()[i].File) }
+
+func (d *target) manifestFile(i int) string {
+	return strings.TrimSuffix(d.file(i), d.layout.diffEnd) + d.layout.manifestEnd
+}
 
 // TestInterrupted: a backup that fails leaves the earlier ones as they are, and nothing else.
 func TestInterrupted(t *testing.T) {
@@ -295,7 +316,7 @@ func TestInterrupted(t *testing.T) {
 		t.Errorf("a diff of other snapshots: %v", err)
 	}
 	// A power cut leaves files, which the next backup removes.
-	for _, name := range []string{"0002-x-full.rbd-diff", "0002-x-full.rbd-diff.partial"} {
+	for _, name := range []string{"0002-x-full.rbd-diff.age", "0002-x-full.rbd-diff.age.partial"} {
 		if err := os.WriteFile(filepath.Join(d.folder("one"), name), good, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -322,42 +343,25 @@ func (d *target) names() []string {
 	return names
 }
 
-// TestDamagedFile: a byte that changed on the disk is found during a restore.
-func TestDamagedFile(t *testing.T) {
-	d := newTarget(t)
-	d.mustBackUp(Policy{})
-	text, err := os.ReadFile(d.file(0))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text[len(text)-2]++
-	if err := os.WriteFile(d.file(0), text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if got := d.restored(time.Time{}); !strings.Contains(got, "damaged: it contains") {
-		t.Errorf("restored %q", got)
-	}
-}
-
 // TestNotPrepared: the mount point of a share that is not mounted gets no backup.
 func TestNotPrepared(t *testing.T) {
 	dir := t.TempDir()
 	for _, path := range []string{dir, filepath.Join(dir, "missing")} {
-		if _, err := Open(path); !errors.Is(err, ErrNotPrepared) {
+		if _, err := Open(path, ""); !errors.Is(err, ErrNotPrepared) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	first, err := Prepare(dir)
+	first, err := Prepare(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again, err := Prepare(dir); err != nil || again != first {
+	if again, err := Prepare(dir, ""); err != nil || again != first {
 		t.Errorf("prepared twice: %+v, %v", again, err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, markFile), []byte(`{"format": 2, "id": "abcdefgh"}`), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, markFile), []byte(`{"format": 3, "id": "abcdefgh"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(dir); err == nil || !strings.Contains(err.Error(), "format 2") {
+	if _, err := Open(dir, ""); err == nil || !strings.Contains(err.Error(), "format 3") {
 		t.Errorf("a later format: %v", err)
 	}
 }

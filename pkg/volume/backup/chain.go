@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Format is the version of the manifests and of the directory's layout.
+// Format is the version of the manifests.
 const Format = 1
 
 // MaxDocument is the size in bytes of the largest document that a manifest contains, as JSON. Every release reads such a manifest,
@@ -33,8 +33,15 @@ type Backup struct {
 	SHA256    string           `json:"sha256"`
 	// Document is the cluster document without its passwords. It is empty in a backup of 0.4.4 or earlier, and above MaxDocument.
 	Document string `json:"document,omitempty"`
+	// Cluster is the cluster's ID, and Volume the UUID of the file system. Both are empty in a backup of 0.5.0 or earlier.
+	Cluster string `json:"cluster,omitempty"`
+	Volume  string `json:"volume,omitempty"`
+	// StoredSize is the size of an encrypted file. Size and SHA256 describe its content.
+	StoredSize uint64    `json:"storedSize,omitempty"`
+	Verified   time.Time `json:"verified,omitzero"` // when it was last read again
+	Damage     string    `json:"damage,omitempty"`  // what a verification or a restore has found
 
-	// Problem is why the backup can't be used.
+	// Problem is why the backup can't be used: its Damage, or a part that is missing.
 	Problem string `json:"-"`
 }
 
@@ -60,6 +67,7 @@ func ParseManifest(text []byte) (Backup, error) {
 	case err != nil || !isComplete:
 		return Backup{}, fmt.Errorf("manifest of a backup: %w", ErrDamaged)
 	}
+	b.Problem = b.Damage
 	return b, nil
 }
 
@@ -112,6 +120,8 @@ func (l List) At(t time.Time) ([]Backup, error) {
 type Policy struct {
 	FullAfter int // number of incremental backups after which the next one is full
 	Keep      int // number of full backups that are kept, with the incremental ones after each
+	// AllComplete means that the destination stores each backup as a full one, although it receives only the changes.
+	AllComplete bool
 }
 
 // DefaultPolicy suits a daily backup: a month is kept at least.
@@ -149,7 +159,7 @@ func (l List) Next(id string, snapshots []string, policy Policy) Plan {
 		p.Why = err.Error()
 	} else if base := l[newest].Snapshot; !slices.Contains(snapshots, base) {
 		p.Why = fmt.Sprintf("the image no longer has the snapshot %s of the last backup", base)
-	} else if len(chain) > policy.FullAfter {
+	} else if len(chain) > policy.FullAfter && !policy.AllComplete {
 		p.Why = fmt.Sprintf("the last full one is %d backups old", len(chain))
 	} else {
 		p.Base = base
@@ -175,21 +185,37 @@ func Unused(id string, snapshots []string, newest string) []string {
 }
 
 // Expired returns the backups that the policy does not keep, in the order in which to remove them: an
-// interruption leaves only complete chains. Damaged full backups do not count as kept.
+// interruption leaves only complete chains. Only backups that can be restored count as kept.
+//
+// At least as many backups stay as the policy keeps when all goes well. So a full backup out of turn, as after a restore
+// or damage, does not shorten the history. No clock has a part in this.
 func (l List) Expired(policy Policy) []Backup {
-	kept := 0
+	keep := max(policy.Keep, 1)
+	if l.hasSeveralVolumes() { // the first backup after a claim must not replace all others
+		keep = max(keep, 2)
+	}
+	least := (keep-1)*(policy.FullAfter+1) + 1
+	usable, full := 0, 0
 	for i, b := range slices.Backward(l) {
-		if !b.Full() || b.Problem != "" {
+		if _, err := l.Chain(i); err != nil {
 			continue
 		}
-		kept++
-		if kept == max(policy.Keep, 1) {
+		usable++
+		if !b.Full() {
+			continue
+		}
+		full++
+		if full >= keep && usable >= least {
 			old := slices.Clone(l[:i])
 			slices.Reverse(old)
 			return old
 		}
 	}
 	return nil
+}
+
+func (l List) hasSeveralVolumes() bool {
+	return slices.ContainsFunc(l, func(b Backup) bool { return b.Volume != "" && b.Volume != l[len(l)-1].Volume })
 }
 
 // Wanted is the request to create an image from backups. It fails if the image exists.

@@ -1,19 +1,19 @@
 // Package backup keeps backups of volumes in a directory: a folder for each service, a file of `rbd export-diff`
 // for each backup, and a manifest beside it. A backup is valid once its manifest exists, which is written last.
-// `rbd import-diff` restores the files without keepone.
+// `age` and `rbd import-diff` restore the files without keepone.
 package backup
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	_ "embed" // for readme.txt
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -23,98 +23,70 @@ import (
 )
 
 const (
-	markFile     = "keepone-backups.json"
-	readmeFile   = "README.txt"
 	lockFile     = "lock"
-	manifestEnd  = ".json"
-	diffEnd      = ".rbd-diff"
 	partialEnd   = ".partial"
 	folderMode   = 0o700 // a backup has the secrets of the front-end
 	fileMode     = 0o600
-	idLength     = 8
 	timeInName   = "20060102T150405Z"
-	biggestMark  = 64 << 10
-	biggestEntry = 64 << 10
+	biggestEntry = 128 << 10
 )
-
-//go:embed readme.txt
-var readme []byte
-
-// mark is the content of the file that marks a directory as one for backups.
-type mark struct {
-	Format int    `json:"format"`
-	ID     string `json:"id"`
-}
 
 // Directory is a place for backups.
 type Directory struct {
 	Path string
 	ID   string // part of the names of its snapshots
+
+	layout      layout
+	fingerprint string // of the key, according to the mark
+	key         *key   // nil if the directory is plain, or after Browse
 }
 
 // Errors that an operator can correct. Nothing was changed.
 var (
-	ErrNotPrepared = errors.New("not prepared")
-	ErrBusy        = errors.New("another backup is running")
+	ErrNotPrepared  = errors.New("not prepared")
+	ErrBusy         = errors.New("another backup is running")
+	ErrNoKey        = errors.New("encrypted, and there is no key")
+	ErrWrongKey     = errors.New("encrypted with another key")
+	ErrNotEncrypted = errors.New("not encrypted")
+	ErrExposed      = errors.New("others could read a plain backup")
+	errNotOurs      = errors.New("not a file that keepone wrote")
 )
 
-// Open opens a directory that Prepare has marked. Without the mark it returns ErrNotPrepared, because the share
-// may not be mounted, and the backups would then go to the node's own disk.
-func Open(path string) (Directory, error) {
-	text, err := readSmall(filepath.Join(path, markFile), biggestMark)
-	if errors.Is(err, fs.ErrNotExist) {
-		return Directory{}, ErrNotPrepared
+// IsEncrypted reports whether the directory's backups are encrypted.
+func (d Directory) IsEncrypted() bool { return d.layout == encryptedLayout }
+
+// Key returns the key with which the directory was opened, or "".
+func (d Directory) Key() string {
+	if d.key == nil {
+		return ""
 	}
-	if err != nil {
-		return Directory{}, err
-	}
-	var m mark
-	if err := json.Unmarshal(text, &m); err != nil {
-		return Directory{}, fmt.Errorf("read %s: %w", filepath.Join(path, markFile), err)
-	}
-	if m.Format != Format {
-		return Directory{}, fmt.Errorf("%s contains backups of format %d, but this version supports format %d", path, m.Format, Format)
-	}
-	if len(m.ID) != idLength || strings.Trim(m.ID, "abcdefghijklmnopqrstuvwxyz234567") != "" {
-		return Directory{}, fmt.Errorf("%s has no valid id", filepath.Join(path, markFile))
-	}
-	return Directory{Path: path, ID: m.ID}, nil
+	return d.key.identity.String()
 }
 
-// Prepare marks a directory for backups. It creates the last folder of the path if it is missing. A
-// marked directory stays as it is.
-func Prepare(path string) (Directory, error) {
-	if d, err := Open(path); !errors.Is(err, ErrNotPrepared) {
-		return d, err
+// serviceFolder matches the names that a service can have, unlike lost+found and the folders that a NAS adds.
+var serviceFolder = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
+
+// services returns the names of the folders that may contain backups.
+func (d Directory) services() ([]core.ServiceName, error) {
+	entries, err := os.ReadDir(d.Path)
+	var names []core.ServiceName
+	for _, e := range entries {
+		if e.IsDir() && serviceFolder.MatchString(e.Name()) {
+			names = append(names, core.ServiceName(e.Name()))
+		}
 	}
-	if err := os.Mkdir(path, folderMode); err != nil && !errors.Is(err, fs.ErrExist) {
-		return Directory{}, err
-	}
-	if err := atomicfile.WriteShared(filepath.Join(path, readmeFile), readme, fileMode); err != nil {
-		return Directory{}, err
-	}
-	text, err := json.Marshal(mark{Format: Format, ID: strings.ToLower(rand.Text()[:idLength])})
-	if err == nil {
-		err = atomicfile.WriteShared(filepath.Join(path, markFile), append(text, '\n'), fileMode)
-	}
-	if err != nil {
-		return Directory{}, err
-	}
-	return Open(path)
+	return names, err
 }
 
 // All implements Source.
 func (d Directory) All(ctx context.Context) ([]List, error) {
-	entries, err := os.ReadDir(d.Path)
+	services, err := d.services()
 	if err != nil {
 		return nil, err
 	}
 	var lists []List
-	for _, e := range entries {
-		if !e.IsDir() {
-			continue
-		}
-		list, err := d.List(ctx, core.ServiceName(e.Name()))
+	for _, service := range services {
+		list, err := d.List(ctx, service)
 		if err != nil {
 			return nil, err
 		}
@@ -137,10 +109,25 @@ func (d Directory) List(_ context.Context, service core.ServiceName) (List, erro
 	}
 	var list List
 	for _, e := range entries {
-		if !strings.HasSuffix(e.Name(), manifestEnd) {
+		if !strings.HasSuffix(e.Name(), d.layout.manifestEnd) {
 			continue
 		}
-		b, err := d.manifest(service, e.Name())
+		path := filepath.Join(d.folder(service), e.Name())
+		b, err := d.readManifest(path)
+		number, hasOurName := numberOf(e.Name())
+		switch {
+		case err == nil:
+			b.Service = service // the folder may have been renamed
+			b.Problem, err = d.problemOf(b)
+		case !hasOurName, errors.Is(err, fs.ErrNotExist): // a file of somebody else, or one that has just expired
+			continue
+		case errors.Is(err, ErrDamaged), errors.Is(err, errNotOurs):
+			b = Backup{Service: service, Number: number, Problem: fmt.Sprintf("its manifest %s is damaged", path)}
+			if d.key != nil {
+				b.Problem += ", or was not written with the key"
+			}
+			err = nil
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -150,35 +137,53 @@ func (d Directory) List(_ context.Context, service core.ServiceName) (List, erro
 	return list, nil
 }
 
-// manifest reads a manifest. If it is damaged it returns a Backup with a Problem.
-func (d Directory) manifest(service core.ServiceName, name string) (Backup, error) {
-	path := filepath.Join(d.folder(service), name)
+// ourName matches the names that Named gives.
+var ourName = regexp.MustCompile(`^(\d{4,9})-\d{8}T\d{6}Z-(full|changes)\.`)
+
+// numberOf returns the number in the name of a backup's file, or false if keepone gives no such name.
+func numberOf(name string) (int, bool) {
+	match := ourName.FindStringSubmatch(name)
+	if match == nil {
+		return 0, false
+	}
+	number, err := strconv.Atoi(match[1])
+	return number, err == nil
+}
+
+// readManifest returns ErrDamaged for any content that is not valid, because the mark determines the format.
+func (d Directory) readManifest(path string) (Backup, error) {
 	text, err := readSmall(path, biggestEntry)
 	if err != nil {
 		return Backup{}, err
 	}
-	b, err := ParseManifest(text)
-	if err != nil && !errors.Is(err, ErrDamaged) {
-		return b, fmt.Errorf("read %s: %w", path, err)
+	var b Backup
+	if d.IsEncrypted() {
+		b, err = unwrap(text, d.key)
+	} else {
+		b, err = ParseManifest(text)
 	}
-	if err != nil || b.File != filepath.Base(b.File) || !strings.HasSuffix(b.File, diffEnd) {
-		b = Backup{Problem: fmt.Sprintf("its manifest %s is damaged", path)}
-		_, _ = fmt.Sscanf(name, "%d-", &b.Number) // its place in the list
-	}
-	b.Service = service // the folder may have been renamed
-	if b.Problem != "" {
-		return b, nil
-	}
-	file := filepath.Join(d.folder(service), b.File)
-	switch info, err := os.Stat(file); {
-	case errors.Is(err, fs.ErrNotExist):
-		b.Problem = fmt.Sprintf("%s is missing", file)
-	case err != nil:
-		return b, err
-	case uint64(info.Size()) != b.Size:
-		b.Problem = fmt.Sprintf("%s is %d bytes long, expected %d", file, info.Size(), b.Size)
+	if err != nil || b.File != filepath.Base(b.File) || !strings.HasSuffix(b.File, d.layout.diffEnd) {
+		return Backup{}, ErrDamaged
 	}
 	return b, nil
+}
+
+// problemOf returns why a backup can't be used, as far as that is known without reading its file.
+func (d Directory) problemOf(b Backup) (string, error) {
+	file := filepath.Join(d.folder(b.Service), b.File)
+	size := b.Size
+	if d.IsEncrypted() {
+		size = b.StoredSize
+	}
+	switch info, err := os.Stat(file); {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Sprintf("%s is missing", file), nil
+	case err != nil:
+		return "", err
+	case uint64(info.Size()) != size:
+		return fmt.Sprintf("%s is %d bytes long, expected %d", file, info.Size(), size), nil
+	}
+	return b.Damage, nil
 }
 
 // Ident implements Store.
@@ -191,7 +196,7 @@ func (d Directory) Lock(ctx context.Context, service core.ServiceName) (unlock f
 	if err := os.Mkdir(folder, folderMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
-	file, err := os.OpenFile(filepath.Join(folder, lockFile), os.O_RDWR|os.O_CREATE, fileMode)
+	file, err := os.OpenFile(filepath.Join(folder, lockFile), os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, fileMode)
 	if err != nil {
 		return nil, err
 	}
@@ -201,6 +206,9 @@ func (d Directory) Lock(ctx context.Context, service core.ServiceName) (unlock f
 	case errors.Is(err, unix.ENOLCK), errors.Is(err, unix.EOPNOTSUPP), err == nil:
 	default:
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", file.Name(), err), file.Close())
+	}
+	if now, err := Browse(d.Path); err != nil || now.layout != d.layout { // it was encrypted since it was opened
+		return nil, errors.Join(cmp.Or(err, ErrBusy), file.Close())
 	}
 	if err := d.removePartial(ctx, service); err != nil {
 		return nil, errors.Join(err, file.Close())
@@ -216,7 +224,7 @@ func (d Directory) Remove(_ context.Context, backups []Backup) error {
 			continue
 		}
 		folder := d.folder(b.Service)
-		if err := removeFile(filepath.Join(folder, strings.TrimSuffix(b.File, diffEnd)+manifestEnd)); err != nil {
+		if err := removeFile(filepath.Join(folder, d.layout.stem(b)+d.layout.manifestEnd)); err != nil {
 			return err
 		}
 		if err := atomicfile.SyncDir(folder); err != nil {
@@ -229,7 +237,7 @@ func (d Directory) Remove(_ context.Context, backups []Backup) error {
 	return nil
 }
 
-// removePartial removes what interrupted backups have left. The lock is held.
+// removePartial removes what interrupted backups and conversions have left. The lock is held.
 func (d Directory) removePartial(ctx context.Context, service core.ServiceName) error {
 	list, err := d.List(ctx, service)
 	if err != nil {
@@ -242,12 +250,15 @@ func (d Directory) removePartial(ctx context.Context, service core.ServiceName) 
 	for _, e := range entries {
 		// A damaged manifest names no file, so any file may be its backup.
 		mayBeListed := slices.ContainsFunc(list, func(b Backup) bool { return b.File == e.Name() || b.File == "" })
-		isOrphan := strings.HasSuffix(e.Name(), diffEnd) && !mayBeListed
+		isOrphan := strings.HasSuffix(e.Name(), d.layout.diffEnd) && !mayBeListed
 		if strings.HasSuffix(e.Name(), partialEnd) || isOrphan {
 			if err := removeFile(filepath.Join(d.folder(service), e.Name())); err != nil {
 				return err
 			}
 		}
+	}
+	if d.IsEncrypted() {
+		return d.removeConverted(list)
 	}
 	return nil
 }
@@ -265,7 +276,7 @@ func readSmall(path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() || info.Size() > limit {
-		return nil, fmt.Errorf("%s is not a file that keepone wrote", path)
+		return nil, fmt.Errorf("%s is %w", path, errNotOurs)
 	}
 	return os.ReadFile(path)
 }
@@ -279,12 +290,21 @@ func Explain(path string, err error) string {
 		return fmt.Sprintf("%s does not exist. If it is on a share, check that the share is mounted on this node", path)
 	case errors.Is(err, ErrBusy):
 		return fmt.Sprintf("another backup of this service to %s is running", path)
+	case errors.Is(err, ErrNoKey):
+		return fmt.Sprintf("%s is encrypted: specify its key with --key-file", path)
+	case errors.Is(err, ErrWrongKey):
+		return fmt.Sprintf("%s is encrypted with another key: specify that key with --key-file", path)
+	case errors.Is(err, ErrNotEncrypted):
+		return fmt.Sprintf("%s should be encrypted, but is not, so anyone with access could have written its backups. "+
+			"Check what is mounted there. If you trust it, mount it at another path and use that without --key-file", path)
+	case errors.Is(err, ErrExposed):
+		return fmt.Sprintf("%s is not encrypted, and %v. Run `keepone volume backup encrypt --to %[1]s`", path, err)
 	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
 		return fmt.Sprintf("%s is full. The earlier backups are unchanged. Free space there, or keep fewer backups", path)
 	case errors.Is(err, unix.EROFS):
 		return fmt.Sprintf("%s is read-only: mount it for writing", path)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Sprintf("root on this node is not permitted to write to %s: check the share's permissions. NFS needs no_root_squash, and a Windows share needs a user with write permission. Cause: %v", path, err)
+		return fmt.Sprintf("root on this node is not permitted to write to %s: give the directory to the user to whom the share maps root, which is nobody on NFS by default. Cause: %v", path, err)
 	case errors.Is(err, unix.ESTALE), errors.Is(err, unix.ENOTCONN), errors.Is(err, unix.EHOSTDOWN):
 		return fmt.Sprintf("the share of %s no longer responds: mount it again", path)
 	}

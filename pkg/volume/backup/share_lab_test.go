@@ -44,7 +44,7 @@ func (n *share) Setattr(ctx context.Context, f fs.FileHandle, in *fuse.SetAttrIn
 	return n.LoopbackNode.Setattr(ctx, f, in, out)
 }
 
-// TestShareWithoutChmod: a backup can be made to a share that refuses chmod.
+// TestShareWithoutChmod: a share that refuses chmod gets encrypted backups, but no plain ones.
 func TestShareWithoutChmod(t *testing.T) {
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		t.Skip("this machine has no FUSE:", err)
@@ -64,7 +64,7 @@ func TestShareWithoutChmod(t *testing.T) {
 	if err := os.Chmod(mount, 0o700); !errors.Is(err, os.ErrPermission) {
 		t.Fatalf("the share accepts chmod: %v", err)
 	}
-	dir, err := Prepare(filepath.Join(mount, "keepone"))
+	dir, err := Prepare(filepath.Join(mount, "keepone"), newKey(t))
 	if err != nil {
 		t.Fatal(Explain(mount, err))
 	}
@@ -79,5 +79,13 @@ func TestShareWithoutChmod(t *testing.T) {
 	}, func(Progress) {})
 	if err != nil {
 		t.Error(Explain(mount, err))
+	}
+
+	plain, err := Prepare(filepath.Join(mount, "plain"), "")
+	if err != nil {
+		t.Fatal(Explain(mount, err))
+	}
+	if _, _, err := (&target{Directory: plain, t: t}).backUp(DefaultPolicy); !errors.Is(err, ErrExposed) {
+		t.Errorf("a plain backup that everyone can read: %v", err)
 	}
 }

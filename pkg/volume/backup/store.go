@@ -20,6 +20,8 @@ type Source interface {
 	List(ctx context.Context, service core.ServiceName) (List, error)
 	// Read returns the file of `rbd export-diff`.
 	Read(ctx context.Context, b Backup) (io.ReadCloser, error)
+	// Update replaces the manifest of a backup.
+	Update(ctx context.Context, b Backup) error
 }
 
 // Store is a place for backups.
@@ -114,15 +116,21 @@ func Check(b Backup, file io.Reader, image Image, each func(Progress)) error {
 	return nil
 }
 
-// Restore writes a chain of backups into an image. After an error the image is not usable.
+// Restore writes a chain of backups into an image. After an error the image is not usable. It records damage in
+// the manifest, so that the next backup does not build on it.
 func Restore(ctx context.Context, from Source, chain []Backup, image Image, each func(Backup, Progress)) error {
 	for _, b := range chain {
 		file, err := from.Read(ctx, b)
-		if err != nil {
-			return fmt.Errorf("read the backup of %s: %w", b.Time.Format(time.RFC3339), err)
+		if err == nil {
+			err = Check(b, file, image, func(p Progress) { each(b, p) })
+			err = errors.Join(err, file.Close())
 		}
-		err = Check(b, file, image, func(p Progress) { each(b, p) })
-		if err = errors.Join(err, file.Close()); err != nil {
+		if errors.Is(err, ErrDamaged) {
+			if failed := from.Update(ctx, b.withResult(err)); failed != nil {
+				err = fmt.Errorf("%w. It is still listed as usable: %w", err, failed)
+			}
+		}
+		if err != nil {
 			return fmt.Errorf("read the backup of %s: %w", b.Time.Format(time.RFC3339), err)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -23,59 +22,136 @@ func (b Backup) Named() Backup {
 		kind = "full"
 	}
 	b.Format, b.Time = Format, b.Time.UTC().Truncate(time.Second)
-	b.File = fmt.Sprintf("%04d-%s-%s%s", b.Number, b.Time.Format(timeInName), kind, diffEnd)
+	b.File = fmt.Sprintf("%04d-%s-%s%s", b.Number, b.Time.Format(timeInName), kind, plainLayout.diffEnd)
 	return b
 }
 
 // Write implements Store.
 func (d Directory) Write(ctx context.Context, b Backup, export Export, each func(Progress)) (Backup, error) {
 	b = b.Named()
+	b.File = plainLayout.stem(b) + d.layout.diffEnd
+	fill := func(w io.Writer) error { return Copy(ctx, &b, export, w, each) }
+	check := func(r io.Reader) error {
+		return Check(b, r, nil, func(p Progress) { p.Checks = true; each(p) })
+	}
+	if err := d.writeData(&b, fill, check); err != nil {
+		return b, err
+	}
+	if err := d.Update(ctx, b); err != nil {
+		return b, errors.Join(err, removeFile(filepath.Join(d.folder(b.Service), b.File)))
+	}
+	return b, nil
+}
+
+// writeData stores what fill writes as the file of b, provided that check accepts what is read back from the disk.
+func (d Directory) writeData(b *Backup, fill func(io.Writer) error, check func(io.Reader) error) error {
+	if d.IsEncrypted() && d.key == nil {
+		return ErrNoKey
+	}
 	folder := d.folder(b.Service)
 	partial := filepath.Join(folder, b.File+partialEnd)
-	file, err := os.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_TRUNC, fileMode)
+	file, err := os.OpenFile(partial, os.O_RDWR|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
-		return b, err
+		return err
 	}
 	defer func() {
 		_ = file.Close()
 		_ = removeFile(partial) // after a success it has its name already
 	}()
-	err = Copy(ctx, &b, export, file, each)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err != nil {
-		return b, err
-	}
-	if err := checkWritten(b, file, each); err != nil {
-		return b, fmt.Errorf("read back %s: %w", partial, err)
-	}
-	if err := os.Rename(partial, filepath.Join(folder, b.File)); err != nil {
-		return b, err
-	}
-	if err := atomicfile.SyncDir(folder); err != nil {
-		return b, err
-	}
-	text, err := json.MarshalIndent(b, "", "  ")
-	if err == nil {
-		err = atomicfile.WriteShared(filepath.Join(folder, strings.TrimSuffix(b.File, diffEnd)+manifestEnd), append(text, '\n'), fileMode)
-	}
-	if err != nil {
-		return b, errors.Join(err, removeFile(filepath.Join(folder, b.File)))
-	}
-	return b, nil
-}
-
-// checkWritten reads the file from its disk, not from memory.
-func checkWritten(b Backup, file *os.File, each func(Progress)) error {
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
+	if err := d.fill(file, fill); err != nil {
 		return err
 	}
-	_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED)
-	return Check(b, file, nil, func(p Progress) { p.Checks = true; each(p) })
+	if err := file.Sync(); err != nil {
+		return err
+	}
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	if d.IsEncrypted() {
+		b.StoredSize = uint64(info.Size())
+	}
+	_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) // so that it is not read from memory
+	content, err := d.content(io.NewSectionReader(file, 0, info.Size()))
+	if err == nil {
+		err = check(content)
+	}
+	if err != nil {
+		return fmt.Errorf("read back %s: %w", partial, err)
+	}
+	if err := os.Rename(partial, filepath.Join(folder, b.File)); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(folder)
+}
+
+// fill encrypts what write writes, or makes sure that nobody else can read the file.
+func (d Directory) fill(file *os.File, write func(io.Writer) error) error {
+	if d.IsEncrypted() {
+		return d.key.encrypt(file, write)
+	}
+	var stat unix.Stat_t
+	if err := unix.Fstat(int(file.Fd()), &stat); err != nil {
+		return err
+	}
+	if err := checkPrivate(stat.Mode, int(stat.Uid)); err != nil {
+		return err
+	}
+	return write(file)
+}
+
+// checkPrivate returns ErrExposed if a share has ignored the mode of a new file, or has given it to another user.
+func checkPrivate(mode uint32, owner int) error {
+	const readableByOthers = 0o044
+	if mode&readableByOthers != 0 || owner != os.Geteuid() {
+		return fmt.Errorf("%w: new files get the mode %04o and the owner %d", ErrExposed, mode&0o777, owner)
+	}
+	return nil
+}
+
+// Update implements Source.
+func (d Directory) Update(_ context.Context, b Backup) error {
+	var manifest any = b
+	if d.IsEncrypted() {
+		if d.key == nil {
+			return ErrNoKey
+		}
+		wrapped, err := d.key.wrap(b)
+		if err != nil {
+			return err
+		}
+		manifest = wrapped
+	}
+	text, err := json.MarshalIndent(manifest, "", "  ")
+	if err != nil {
+		return err
+	}
+	return atomicfile.WriteShared(filepath.Join(d.folder(b.Service), d.layout.stem(b)+d.layout.manifestEnd), append(text, '\n'), fileMode)
 }
 
 // Read implements Source.
 func (d Directory) Read(_ context.Context, b Backup) (io.ReadCloser, error) {
-	return os.Open(filepath.Join(d.folder(b.Service), b.File))
+	file, err := os.Open(filepath.Join(d.folder(b.Service), b.File))
+	if err != nil {
+		return nil, err
+	}
+	content, err := d.content(file)
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{content, file}, nil
+}
+
+// content returns the diff in a stored file.
+func (d Directory) content(file io.Reader) (io.Reader, error) {
+	switch {
+	case !d.IsEncrypted():
+		return file, nil
+	case d.key == nil:
+		return nil, ErrNoKey
+	}
+	return d.key.decrypt(file)
 }

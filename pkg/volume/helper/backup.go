@@ -40,7 +40,7 @@ func runBackup(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		return err
 	}
 	if err := h.run(ctx); err != nil {
-		last := volume.BackupNews{Failure: worker.AsFailure(err)}
+		last := volume.BackupNews{Failure: worker.AsFailure(err), Health: h.health}
 		if h.taken != "" {
 			last.Remove = []string{h.taken}
 		}
@@ -50,10 +50,11 @@ func runBackup(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 }
 
 type backupHelper struct {
-	job   volume.BackupJob
-	in    *bufio.Reader
-	say   func(volume.BackupNews)
-	taken string // snapshot that the daemon has taken for a backup that is not complete
+	job    volume.BackupJob
+	in     *bufio.Reader
+	say    func(volume.BackupNews)
+	taken  string         // snapshot that the daemon has taken for a backup that is not complete
+	health *backup.Health // after the verification
 }
 
 func (h *backupHelper) step(format string, args ...any) {
@@ -63,17 +64,22 @@ func (h *backupHelper) step(format string, args ...any) {
 // run makes one backup. The directory is locked meanwhile, for other nodes too.
 func (h *backupHelper) run(ctx context.Context) error {
 	job := h.job
+	if job.PrepareOnly {
+		prepared, err := h.prepare(ctx)
+		if err != nil {
+			return h.explain(err)
+		}
+		h.say(volume.BackupNews{Prepared: &prepared})
+		return nil
+	}
 	source, err := backendFor(job.Volume).openBackupSource(job)
 	if err != nil {
 		return err
 	}
 	defer source.close()
-	client := cephClient(job.Ceph)
-	var dir backup.Store
-	if job.Prepare {
-		dir, err = place.Prepare(ctx, job.Place, client, job.Service)
-	} else {
-		dir, err = place.Open(ctx, job.Place, client)
+	dir, err := h.open(ctx)
+	if err == nil {
+		_, err = h.ownBackups(ctx, dir) // before Lock, which would remove the owner's unfinished backup
 	}
 	if err != nil {
 		return h.explain(err)
@@ -88,7 +94,7 @@ func (h *backupHelper) run(ctx context.Context) error {
 		return h.explain(err)
 	}
 	defer unlock()
-	list, err := dir.List(ctx, job.Service)
+	list, err := h.ownBackups(ctx, dir)
 	if err != nil {
 		return h.explain(err)
 	}
@@ -97,15 +103,20 @@ func (h *backupHelper) run(ctx context.Context) error {
 		return err
 	}
 	policy := place.Policy(job.Place, backup.Policy{FullAfter: job.FullAfter, Keep: job.Keep})
+	if !job.Volume.HasSnapshots() { // each backup is a full one
+		policy.FullAfter = 0
+	}
+	if job.TidyOnly {
+		h.say(volume.BackupNews{Remove: list.Next(dir.Ident(), snapshots, policy).Unused})
+		return nil
+	}
+	list = h.verify(ctx, dir, list, source, snapshots)
+	h.health = new(list.Health())
 	plan := list.Next(dir.Ident(), snapshots, policy)
 	if job.Full && plan.Base != "" {
 		plan.Base, plan.Why = "", "as requested"
 	}
-	if job.TidyOnly {
-		h.say(volume.BackupNews{Remove: plan.Unused})
-		return nil
-	}
-	done, err := h.write(ctx, dir, plan, source)
+	done, err := h.write(ctx, dir, list, plan, source)
 	if err != nil {
 		return err
 	}
@@ -113,11 +124,16 @@ func (h *backupHelper) run(ctx context.Context) error {
 	if job.Place.IsDirectory() {
 		file = filepath.Join(job.Place.To, string(job.Service), file)
 	}
+	if policy.AllComplete {
+		done.Base = ""
+	}
+	list = append(list, done)
 	h.say(volume.BackupNews{
-		Done:   &volume.BackupDone{Full: done.Full(), Time: done.Time, Bytes: done.Size, File: file},
+		Done:   &volume.BackupDone{Full: plan.Base == "", Time: done.Time, Bytes: done.Size, File: file},
 		Remove: backup.Unused(dir.Ident(), append(snapshots, plan.Snapshot), plan.Snapshot),
+		Health: new(list.Health()),
 	})
-	h.expire(ctx, dir, policy)
+	h.expire(ctx, dir, list.Expired(policy))
 	return nil
 }
 
@@ -127,7 +143,7 @@ func cephClient(c worker.Ceph) cephcli.Client {
 }
 
 // write requests the snapshot from the daemon, and writes the backup.
-func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.Plan, source backupSource) (backup.Backup, error) {
+func (h *backupHelper) write(ctx context.Context, dir backup.Store, list backup.List, plan backup.Plan, source backupSource) (backup.Backup, error) {
 	job := h.job
 	if !job.Volume.HasSnapshots() {
 		plan.Why = "it has no snapshots"
@@ -145,21 +161,35 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 		}
 		h.taken = plan.Snapshot
 	}
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	stalled := time.AfterFunc(stallTimeout, func() { stop(fmt.Errorf("no data came from the volume for %s", stallTimeout)) })
-	defer stalled.Stop()
-	said := time.Now()
+	ctx, progress, stop := h.watch(ctx, "the volume")
+	defer stop()
+	identity, err := h.ownVolume(ctx, dir, list, plan, source)
+	if err != nil {
+		return backup.Backup{}, h.explain(err)
+	}
 	written, err := dir.Write(ctx, backup.Backup{
 		Service: job.Service, Number: plan.Number, Time: answer.Taken, Snapshot: plan.Snapshot, Base: plan.Base, Image: job.Volume.Name(),
-		Document: h.document(),
+		Document: h.document(), Cluster: job.Cluster, Volume: identity,
 	}, func(ctx context.Context, w io.Writer) error {
 		err := source.export(ctx, plan, w)
 		if err != nil && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		return err
-	}, func(p backup.Progress) {
+	}, progress)
+	if err != nil {
+		return written, h.explain(err)
+	}
+	h.taken = ""
+	return written, nil
+}
+
+// watch returns a function that reports progress, and a context that is canceled when there is none for stallTimeout.
+func (h *backupHelper) watch(ctx context.Context, source string) (watched context.Context, progress func(backup.Progress), stop func()) {
+	watched, cancel := context.WithCancelCause(ctx)
+	stalled := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no data came from %s for %s", source, stallTimeout)) })
+	said := time.Now()
+	progress = func(p backup.Progress) {
 		stalled.Reset(stallTimeout)
 		if time.Since(said) < progressInterval {
 			return
@@ -170,12 +200,11 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 		} else {
 			h.step("%s written, at %s of the volume", terminal.Size(p.Bytes), terminal.Size(p.Position))
 		}
-	})
-	if err != nil {
-		return written, h.explain(err)
 	}
-	h.taken = ""
-	return written, nil
+	return watched, progress, func() {
+		stalled.Stop()
+		cancel(nil)
+	}
 }
 
 // document returns the cluster document, or "" if it does not fit into a manifest.
@@ -189,12 +218,8 @@ func (h *backupHelper) document() string {
 }
 
 // expire removes old backups. A failure does not affect the new backup.
-func (h *backupHelper) expire(ctx context.Context, dir backup.Store, policy backup.Policy) {
-	list, err := dir.List(ctx, h.job.Service)
-	if err == nil {
-		err = dir.Remove(ctx, list.Expired(policy))
-	}
-	if err != nil {
+func (h *backupHelper) expire(ctx context.Context, dir backup.Store, expired []backup.Backup) {
+	if err := dir.Remove(ctx, expired); err != nil {
 		h.step("old backups are not removed: %s", place.Explain(h.job.Place, err))
 	}
 }
@@ -208,6 +233,10 @@ func (h *backupHelper) explain(err error) error {
 	text := place.Explain(h.job.Place, err)
 	if errors.Is(err, backup.ErrNotPrepared) || errors.Is(err, restic.ErrNone) {
 		text += ". Prepare a new destination with --init"
+	}
+	if errors.Is(err, backup.ErrForeign) {
+		text = fmt.Sprintf("%s is not used, because %v. Choose another destination. If this one should continue with the present cluster and volume, "+
+			"run `keepone volume backup %s --claim` with it once", h.job.Place, err, h.job.Service)
 	}
 	return &worker.Failure{Code: worker.CodeBackupTarget, Message: text}
 }

@@ -141,7 +141,7 @@ func allNodesLost(ctx context.Context, s *cloud.Estate) error {
 }
 
 func restoreIntoNewCluster(ctx context.Context, s *cloud.Estate) error {
-	const backups = "/srv/shared/backups"
+	const backups, withKey = "/srv/shared/backups", " --key-file /srv/shared/backups.key"
 	d := disaster{s, ctx}
 	return harness.InTurn(
 		d.createVMs,
@@ -149,7 +149,7 @@ func restoreIntoNewCluster(ctx context.Context, s *cloud.Estate) error {
 			_, err := harness.Sh(ctx, s.Node(1), "mkdir -p "+backups)
 			return err
 		},
-		d.run("volume backup one --init --to "+backups),
+		d.run("volume backup one --init --to "+backups+withKey),
 		d.destroy(s.Nodes()...),
 		d.installNewCluster,
 		d.run("service stop one --yes"),
@@ -159,7 +159,8 @@ func restoreIntoNewCluster(ctx context.Context, s *cloud.Estate) error {
 				return err
 			})
 		},
-		d.run("volume restore one --from "+backups),
+		d.run("volume restore one --from "+backups+withKey),
+		d.run("volume backup one --claim --to "+backups+withKey),
 		d.run("service start one"),
 		d.awaitFrontEnd,
 		d.startVMs,

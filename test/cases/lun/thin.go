@@ -126,11 +126,11 @@ func (s *san) schedules() error {
 	})()
 }
 
-// prepareFolder does what --init does, without a backup, after which none would be due.
+// prepareFolder prepares a plain directory, without a backup, after which none would be due.
 func (s *san) prepareFolder(n *lab.Node, folder string) func() error {
 	return func() error {
 		const mark = "keepone-backups.json"
-		prepared, err := backup.Prepare(filepath.Join(s.Work, "prepared"))
+		prepared, err := backup.Prepare(filepath.Join(s.Work, "prepared"), "")
 		if err != nil {
 			return err
 		}

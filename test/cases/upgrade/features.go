@@ -105,12 +105,21 @@ func (u *upgrade) featuresWork(ctx context.Context) error {
 		func() error { return awaitWhole(ctx, u.Cluster) },
 		func() error { return u.TargetsWork(ctx, u.made.phone) },
 		func() error { return u.Says(ctx, n, []string{"volume", "snapshot", "list", harness.Service}, "daily-") },
-		func() error { return u.BackUp(ctx, n, changesOnly) },
-		func() error {
-			return u.Says(ctx, n, []string{"drill", "restore", harness.Service, "--from", harness.BackupFolder})
-		},
+		func() error { return u.backupsWork(ctx, n) },
 		func() error { return u.made.states.Present(ctx, true) },
 		func() error { _, err := u.RollBack(ctx, n, "x"); return err },
 		func() error { return u.made.states.Present(ctx, false) },
 	)
+}
+
+// backupsWork restores the chain that the release has begun, continues it, and does both again after its conversion.
+func (u *upgrade) backupsWork(ctx context.Context, n *lab.Node) error {
+	drill := func() error {
+		return u.Says(ctx, n, []string{"drill", "restore", harness.Service, "--from", harness.BackupFolder})
+	}
+	backUp := func() error { return u.BackUp(ctx, n, changesOnly) }
+	encrypt := func() error {
+		return u.Says(ctx, n, []string{"volume", "backup", "encrypt", "--to", harness.BackupFolder, "--key-file", harness.BackupFolder + ".key"})
+	}
+	return harness.InTurn(drill, backUp, encrypt, backUp, drill)
 }

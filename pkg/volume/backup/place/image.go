@@ -145,7 +145,7 @@ func (i image) List(ctx context.Context, service core.ServiceName) (backup.List,
 
 // Read implements backup.Source.
 func (i image) Read(ctx context.Context, b backup.Backup) (io.ReadCloser, error) {
-	return read(ctx, func(ctx context.Context, out io.Writer) error {
+	return backup.Pipe(ctx, func(ctx context.Context, out io.Writer) error {
 		return i.ceph.ExportDiff(ctx, i.name, "", b.Snapshot, out)
 	}), nil
 }
@@ -172,7 +172,7 @@ func (i image) Lock(ctx context.Context, service core.ServiceName) (func(), erro
 	if err != nil || meta[writingKey] == "" {
 		return func() {}, err
 	}
-	if len(list) > 0 && list[len(list)-1].Problem == "" {
+	if len(list) > 0 && hasSnapshot(list[len(list)-1]) {
 		_, err = i.ceph.RBD(ctx, "snap", "rollback", "--no-progress", i.name+"@"+list[len(list)-1].Snapshot)
 	}
 	if err == nil {
@@ -180,6 +180,9 @@ func (i image) Lock(ctx context.Context, service core.ServiceName) (func(), erro
 	}
 	return func() {}, err
 }
+
+// hasSnapshot reports whether the snapshot of a listed backup exists, although it may be damaged.
+func hasSnapshot(b backup.Backup) bool { return b.Problem == b.Damage }
 
 // Write implements backup.Store.
 func (i image) Write(ctx context.Context, b backup.Backup, export backup.Export, each func(backup.Progress)) (backup.Backup, error) {
@@ -203,14 +206,20 @@ func (i image) Write(ctx context.Context, b backup.Backup, export backup.Export,
 	b.File = i.name + "@" + b.Snapshot
 	stored := b
 	stored.Base, stored.SHA256 = "", "" // each snapshot has the whole volume
-	text, err := json.Marshal(stored)
-	if err == nil {
-		err = i.set(ctx, entryKey+strconv.Itoa(b.Number), string(text))
-	}
+	err = i.Update(ctx, stored)
 	if err == nil {
 		err = i.remove(ctx, writingKey)
 	}
 	return b, err
+}
+
+// Update implements backup.Source.
+func (i image) Update(ctx context.Context, b backup.Backup) error {
+	text, err := json.Marshal(b)
+	if err != nil {
+		return err
+	}
+	return i.set(ctx, entryKey+strconv.Itoa(b.Number), string(text))
 }
 
 // empty removes the image's data. The snapshots keep theirs. What a full diff leaves out must be
@@ -230,8 +239,8 @@ func (i image) empty(ctx context.Context) error {
 
 // check reads the changes of the volume again, and those of the image.
 func (i image) check(ctx context.Context, b backup.Backup, export backup.Export, each func(backup.Progress)) error {
-	written := read(ctx, export)
-	found := read(ctx, func(ctx context.Context, out io.Writer) error {
+	written := backup.Pipe(ctx, export)
+	found := backup.Pipe(ctx, func(ctx context.Context, out io.Writer) error {
 		return i.ceph.ExportDiff(ctx, i.name, b.Base, b.Snapshot, out)
 	})
 	err := backup.Compare(written, found, func(position uint64) { each(backup.Progress{Checks: true, Bytes: position, Position: position}) })
@@ -244,7 +253,7 @@ func (i image) Remove(ctx context.Context, backups []backup.Backup) error {
 		if err := i.remove(ctx, entryKey+strconv.Itoa(b.Number)); err != nil {
 			return err
 		}
-		if b.Problem == "" {
+		if hasSnapshot(b) {
 			if err := i.removeSnapshot(ctx, b.Snapshot); err != nil {
 				return err
 			}

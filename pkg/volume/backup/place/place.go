@@ -38,9 +38,9 @@ func open(ctx context.Context, p core.BackupPlace, own cephcli.Client, prepareFo
 		return openRestic(ctx, restic.Repository{At: at, PasswordFile: p.PasswordFile, Environment: p.Environment}, prepareFor != "")
 	}
 	if prepareFor != "" {
-		return backup.Prepare(p.To)
+		return backup.Prepare(p.To, p.Key)
 	}
-	return backup.Open(p.To)
+	return backup.Open(p.To, p.Key)
 }
 
 // clientOf returns the client for the place's cluster. Its keyring is where Ceph's programs expect it.
@@ -57,8 +57,7 @@ func clientOf(p core.BackupPlace, own cephcli.Client) cephcli.Client {
 // complete. So it keeps as many backups as a directory does.
 func Policy(p core.BackupPlace, policy backup.Policy) backup.Policy {
 	if _, ok := p.Image(); ok {
-		policy.Keep *= policy.FullAfter + 1
-		policy.FullAfter = max(policy.FullAfter, 1)
+		return backup.Policy{Keep: policy.Keep * (policy.FullAfter + 1), AllComplete: true}
 	}
 	return policy
 }
@@ -96,43 +95,4 @@ func feed(ctx context.Context, write func(io.Writer) error, program func(context
 		return programErr
 	}
 	return err
-}
-
-// output is what a program writes. Close returns the program's error.
-type output struct {
-	*io.PipeReader
-	kill  context.CancelFunc
-	ended chan error
-	whole bool // it was read to its end
-}
-
-func read(ctx context.Context, program func(context.Context, io.Writer) error) io.ReadCloser {
-	ctx, kill := context.WithCancel(ctx)
-	r, w := io.Pipe()
-	o := &output{PipeReader: r, kill: kill, ended: make(chan error, 1)}
-	go func() {
-		err := program(ctx, w)
-		_ = w.CloseWithError(err)
-		o.ended <- err
-	}()
-	return o
-}
-
-// Read implements io.Reader.
-func (o *output) Read(p []byte) (int, error) {
-	n, err := o.PipeReader.Read(p)
-	o.whole = o.whole || errors.Is(err, io.EOF)
-	return n, err
-}
-
-// Close stops the program.
-func (o *output) Close() error {
-	defer o.kill()
-	if !o.whole { // the reader has had an error of its own
-		o.kill()
-		_ = o.PipeReader.Close()
-		<-o.ended
-		return nil
-	}
-	return <-o.ended
 }

@@ -134,8 +134,12 @@ func TestPlaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("RESTIC_CACHE_DIR", t.TempDir())
+	key, err := backup.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, p := range map[string]core.BackupPlace{
-		"directory": {To: filepath.Join(t.TempDir(), "backups")},
+		"directory": {To: filepath.Join(t.TempDir(), "backups"), Key: key},
 		"image":     {To: "rbd:rbd/one-backup"},
 		"restic":    {To: "restic:" + filepath.Join(t.TempDir(), "repository"), PasswordFile: secret},
 	} {
@@ -219,5 +223,64 @@ func (v *volumeTest) run(policy backup.Policy) {
 	}
 	if last := v.list(); !bytes.Equal(v.restored(time.Time{}), states[last[len(last)-1].Time]) {
 		t.Error("the newest backup differs from the volume")
+	}
+	v.findDamage(policy)
+}
+
+// verify reads the backups that are due after a month, and returns their health according to the stored manifests.
+func (v *volumeTest) verify() backup.Health {
+	v.t.Helper()
+	v.now = v.now.AddDate(0, 1, 0)
+	backup.Verifier{
+		Store: v.store, Now: v.now, Begin: func(backup.Backup) {}, Progress: func(backup.Progress) {},
+		Failed: func(b backup.Backup, err error) { v.t.Errorf("verify backup %d: %v", b.Number, err) },
+		Original: func(b backup.Backup) backup.Export {
+			return func(ctx context.Context, to io.Writer) error {
+				return v.ceph.ExportDiff(ctx, volume, "", b.Snapshot, to)
+			}
+		},
+	}.Run(v.t.Context(), v.list())
+	return v.list().Health()
+}
+
+// findDamage damages what is stored. The verification finds that, and the next backup is a full one.
+func (v *volumeTest) findDamage(policy backup.Policy) {
+	v.t.Helper()
+	before := len(v.list())
+	if health := v.verify(); health.Unusable != 0 || len(v.list()) != before || v.list()[before-1].Verified.IsZero() {
+		v.t.Fatalf("intact backups: %+v, %+v", health, v.list())
+	}
+	switch store := v.store.(type) {
+	case image: // the next backup inherits the write
+		v.rbd("bench", "--io-type", "write", "--io-size", "4K", "--io-total", "4K", "--io-threads", "1", store.name)
+		if _, err := v.backUp(policy, nil); err != nil {
+			v.t.Fatal(err)
+		}
+	case repository:
+		v.damageLargest(filepath.Join(store.restic.At, "data", "*", "*"))
+	case backup.Directory:
+		v.damageLargest(filepath.Join(store.Path, "one", "*"))
+	}
+	if health := v.verify(); !health.NewestIsLost {
+		v.t.Fatalf("damaged backups: %+v", health)
+	}
+	if plan := v.list().Next(v.store.Ident(), []string{v.list()[len(v.list())-1].Snapshot}, backup.DefaultPolicy); plan.Base != "" {
+		v.t.Errorf("after damage: %+v", plan)
+	}
+}
+
+func (v *volumeTest) damageLargest(pattern string) {
+	v.t.Helper()
+	paths, _ := filepath.Glob(pattern)
+	var largest string
+	var content []byte
+	for _, path := range paths {
+		if data, _ := os.ReadFile(path); len(data) > len(content) {
+			largest, content = path, data
+		}
+	}
+	content[len(content)/2]++
+	if err := errors.Join(os.Chmod(largest, 0o600), os.WriteFile(largest, content, 0o600)); err != nil {
+		v.t.Fatal(err)
 	}
 }

@@ -50,12 +50,12 @@ func pathOf(b backup.Backup) string { return string(b.Service) + "/" + b.File }
 // stored lists the content of the repository.
 type stored struct {
 	list      backup.List
-	data      map[string]string // restic's snapshot of each file
-	manifests map[string]string // of each file's manifest
+	data      map[string]string   // restic's snapshot of each file
+	manifests map[string][]string // those of each file's manifest: several after an interrupted Update
 }
 
 func (r repository) inventory(ctx context.Context) (stored, error) {
-	s := stored{data: map[string]string{}, manifests: map[string]string{}}
+	s := stored{data: map[string]string{}, manifests: map[string][]string{}}
 	all, err := r.restic.Snapshots(ctx)
 	if err != nil {
 		return s, err
@@ -78,7 +78,8 @@ func (r repository) inventory(ctx context.Context) (stored, error) {
 			if s.data[pathOf(b)] == "" {
 				b.Problem = fmt.Sprintf("the repository has no file %s", pathOf(b))
 			}
-			s.manifests[pathOf(b)] = one.ID
+			s.manifests[pathOf(b)] = append(s.manifests[pathOf(b)], one.ID)
+			s.list = slices.DeleteFunc(s.list, func(older backup.Backup) bool { return pathOf(older) == pathOf(b) })
 			s.list = append(s.list, b)
 		}
 	}
@@ -131,7 +132,13 @@ func (r repository) Read(ctx context.Context, b backup.Backup) (io.ReadCloser, e
 	if id == "" {
 		return nil, fmt.Errorf("the repository has no file %s", pathOf(b))
 	}
-	return read(ctx, func(ctx context.Context, out io.Writer) error { return r.restic.Get(ctx, id, pathOf(b), out) }), nil
+	return backup.Pipe(ctx, func(ctx context.Context, out io.Writer) error {
+		err := r.restic.Get(ctx, id, pathOf(b), out)
+		if errors.Is(err, restic.ErrCorrupt) {
+			return fmt.Errorf("%w: %w", backup.ErrDamaged, err)
+		}
+		return err
+	}), nil
 }
 
 // Lock implements backup.Store. The caller has locked the volume's backups.
@@ -145,7 +152,7 @@ func (r repository) Lock(ctx context.Context, service core.ServiceName) (func(),
 	}
 	var left []string
 	for path, id := range s.data {
-		if strings.HasPrefix(path, string(service)+"/") && s.manifests[path] == "" {
+		if strings.HasPrefix(path, string(service)+"/") && len(s.manifests[path]) == 0 {
 			left = append(left, id)
 		}
 	}
@@ -168,11 +175,27 @@ func (r repository) Write(ctx context.Context, b backup.Backup, export backup.Ex
 	if err = errors.Join(err, file.Close()); err != nil {
 		return b, fmt.Errorf("read back %s: %w", pathOf(b), err)
 	}
+	return b, r.putManifest(ctx, b)
+}
+
+func (r repository) putManifest(ctx context.Context, b backup.Backup) error {
 	text, err := json.Marshal(b)
 	if err != nil {
-		return b, err
+		return err
 	}
-	return b, r.restic.Put(ctx, pathOf(b)+".json", bytes.NewReader(text), manifestTag, contentTag+quote(text))
+	return r.restic.Put(ctx, pathOf(b)+".json", bytes.NewReader(text), manifestTag, contentTag+quote(text))
+}
+
+// Update implements backup.Source. It adds the new manifest before it removes the old one.
+func (r repository) Update(ctx context.Context, b backup.Backup) error {
+	s, err := r.inventory(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.putManifest(ctx, b); err != nil {
+		return err
+	}
+	return r.restic.Forget(ctx, false, s.manifests[pathOf(b)]...)
 }
 
 // Remove implements backup.Store.
@@ -183,9 +206,7 @@ func (r repository) Remove(ctx context.Context, backups []backup.Backup) error {
 	}
 	var manifests, data []string
 	for _, b := range backups {
-		if id := s.manifests[pathOf(b)]; id != "" {
-			manifests = append(manifests, id)
-		}
+		manifests = append(manifests, s.manifests[pathOf(b)]...)
 		if id := s.data[pathOf(b)]; id != "" {
 			data = append(data, id)
 		}
