@@ -204,7 +204,8 @@ func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, request Cr
 	}
 	defer making.End()
 	err = s.runRecorded(ctx, request.Service, what, job, say)
-	if request.Restore != nil {
+	if request.Restore != nil && err != nil {
+		s.noteFailedRestore(ctx, request.Service, job.Restore.From)
 		return restoreError(err)
 	}
 	return err
