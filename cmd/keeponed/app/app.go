@@ -125,10 +125,10 @@ func New(o Options) (*App, error) {
 		file: o.File, log: o.Log, id: id, instance: instance,
 		helpers:   worker.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
 		cephUser:  worker.NewCephUser(o.File.Ceph.User, o.File.Ceph.Keyring),
-		bmcs:      fence.NewReader(openBMC(id.Unseal)),
 		overrides: MonitorOverrides(o.File.RunDir),
 		current:   make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
 	}
+	a.bmcs = fence.NewReader(a.openBMC)
 	a.turn = o.Turn
 	if a.turn == nil {
 		a.turn = func() {}

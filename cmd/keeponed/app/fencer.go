@@ -20,10 +20,8 @@ func (a *App) newExecutor() *fence.Executor {
 	})
 }
 
-func openBMC(unseal func(string) (string, error)) func(core.NodeName, core.BMCSpec) (fence.Handle, error) {
-	return func(_ core.NodeName, spec core.BMCSpec) (fence.Handle, error) {
-		return fence.Open(spec, unseal)
-	}
+func (a *App) openBMC(_ core.NodeName, spec core.BMCSpec) (fence.Handle, error) {
+	return fence.OpenPinned(spec, a.id.Unseal, &a.checks.pins)
 }
 
 // checkNewBMC tests the BMC of a node that wants to join, see fence.CheckNew. It returns the settings
@@ -47,7 +45,7 @@ func (a *App) checkNewBMC(ctx context.Context, node core.NodeSpec, machine strin
 // newBMC returns the settings with the GUID, if that identifies the node.
 func newBMC(ctx context.Context, node core.NodeSpec, spec core.BMCSpec, machines map[core.NodeName]string) (core.BMCSpec, error) {
 	plain := func(password string) (string, error) { return password, nil }
-	bmc, err := openBMC(plain)(node.Name, spec)
+	bmc, err := fence.Open(spec, plain)
 	if err != nil {
 		return spec, err
 	}

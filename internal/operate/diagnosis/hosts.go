@@ -22,7 +22,7 @@ type Host struct {
 
 	pendingPowerOn string // a step that says when keepone powers it on, or empty
 	hasGuard       bool
-	refusesLogin   bool // its BMC refuses the user or the password
+	bmcRepair      string // a step, if it is known why its BMC can't be used
 }
 
 // The values of Host.State.
@@ -45,7 +45,7 @@ func (b builder) host(spec core.HostSpec) Host {
 	view := b.facts.View
 	proof, proven := b.state.LastProof(spec.Name)
 	out.hasGuard = b.state.HasGuard(spec.Name)
-	out.refusesLogin = b.refusesLogin(spec.Name)
+	out.bmcRepair = b.bmcRepair(spec.Name)
 	switch {
 	case proven && b.state.Refutation(view, spec.Name) == core.NotRefuted:
 		out.State, out.Fenced = HostFenced, true
@@ -93,5 +93,5 @@ func (h Host) bmcProblems() []Finding {
 	if h.BMC == "ready" || h.BMC == NotTried {
 		return nil
 	}
-	return []Finding{bmcProblem(AboutHost(h.Name), h.BMC, h.refusesLogin, "OpenNebula can't restart its virtual machines elsewhere if it is lost")}
+	return []Finding{bmcProblem(AboutHost(h.Name), h.BMC, h.bmcRepair, "OpenNebula can't restart its virtual machines elsewhere if it is lost")}
 }

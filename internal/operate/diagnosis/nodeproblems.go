@@ -39,7 +39,7 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 		list.Report(at, noBMCProblem(node))
 	}
 	if node.BMC != "ready" && node.BMC != "none" && node.BMC != NotTried {
-		list.Report(at, bmcProblem(AboutNode(name), node.BMC, b.refusesLogin(name), "a failover from "+node.Name+" may take longer or need you"))
+		list.Report(at, bmcProblem(AboutNode(name), node.BMC, b.bmcRepair(name), "a failover from "+node.Name+" may take longer or need you"))
 	}
 }
 
@@ -58,16 +58,11 @@ func noBMCProblem(node Node) Finding {
 	return f
 }
 
-// refusesLogin reports whether the BMC of a node or host has refused the user or the password.
-func (b builder) refusesLogin(machine core.NodeName) bool {
-	return b.anyNodeReports(func(own op.Own) bool { return slices.Contains(own.BMCLoginRefused, machine) })
-}
-
 // bmcProblem returns the finding for a BMC that no node can use. risk describes the consequence until the repair.
-func bmcProblem(machine Subject, reason string, refusesLogin bool, risk string) Finding {
-	repair := "repair the BMC or its settings"
-	if refusesLogin {
-		repair = "set the right password: `keepone secret set " + machine.Name + "`"
+// repair may be empty.
+func bmcProblem(machine Subject, reason, repair, risk string) Finding {
+	if repair == "" {
+		repair = "repair the BMC or its settings"
 	}
 	return Finding{
 		Kind: KindBMC, Subject: machine,
@@ -180,6 +175,9 @@ func (b builder) partialBMCProblem(node, by core.NodeName, reason string) Findin
 	}
 	f.Title = Fact("%s can't use its BMC, but other nodes can", by)
 	f.Steps = []string{fmt.Sprintf("repair the connection from %s to the BMC. If only %[1]s is left, it can't power off %s", by, node)}
+	if b.hasRefusedCertificate(by, node) {
+		f.Steps = []string{acceptCertificateStep}
+	}
 	f.Variant = "partial"
 	return f
 }
