@@ -122,7 +122,7 @@ var manual = []struct {
 		{"ask-snapshot", "SERVICE [NAME]", "`keepone volume snapshot`"},
 		{"ask-rollback", "SERVICE [NAME]", "`keepone volume rollback`, to this snapshot. Each volume has one named `first`"},
 		{"ask-backup", "SERVICE", "`keepone volume backup`"},
-		{"ask-upgrade", "SERVICE", "`keepone service upgrade --auto-rollback`"},
+		{"ask-upgrade", "SERVICE", "`keepone service upgrade`"},
 		{"upgrade-fails", "", "The command of each such upgrade fails. With a seed some do anyway"},
 		{"ask-grow", "SERVICE", "`keepone volume grow`"},
 		{"ask-rehearsal", "SERVICE", "`keepone service rehearse`"},
@@ -161,6 +161,8 @@ var manual = []struct {
 		{"libvirt-hangs", "NODE", "libvirt does not say which VMs the machine runs, and destroys none"},
 		{"drivers-mute", "", "A driver of OpenNebula never responds after its ssh was killed. With a seed half of them do not anyway"},
 		{"ask-reconcile", "", "`keepone opennebula reconcile one --apply`"},
+		{"ask-checked", "NODE", "`keepone opennebula reconcile one --checked NODE`"},
+		{"users-act", "", "Until the fault ends, users resume each VM that OpenNebula lists as powered off, and attach and detach images"},
 	}},
 	{"Rolls and batteries, with `plans`", []usage{
 		{"ask-roll", "", "`keepone roll --reboot --timeout 1m`"},
