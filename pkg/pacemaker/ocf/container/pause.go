@@ -13,9 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
 )
 
-// daemonRestartTime is how long the monitor of a paused container waits for keeponed. It races the monitor's timeout.
-const daemonRestartTime = 8 * time.Second
-
 // isolation is what the monitors remember of a pause during which other nodes have a leader.
 type isolation struct {
 	PausedAt time.Duration // identifies the pause
@@ -32,7 +29,7 @@ func (a *agent) mustGiveUp(ctx context.Context, c ocf.Call, n node.Node, seen no
 	if !isIsolated {
 		return false
 	}
-	if _, err := n.Awake(ctx, daemonRestartTime); err == nil {
+	if _, err := n.Health(ctx); err == nil {
 		return false
 	}
 	seen, err = n.Look(a.name())
