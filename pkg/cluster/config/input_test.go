@@ -108,9 +108,12 @@ func TestUserInputExample(t *testing.T) {
 	text := string(data)
 	filled := strings.ReplaceAll(text, `"…"`, `"geheim"`)
 	for _, c := range []struct{ name, text, want string }{
-		{"as installed", text, `c.toml:8:1: this is the unchanged example: write your own addresses, and your passwords instead of "…" (line 12, 33)`},
+		{"as installed", text, `c.toml:8:1: this is the unchanged example: write your own addresses, and your passwords instead of "…" (line 12)`},
 		{"addresses", filled, `c.toml:8:1: all addresses are those of the example: use your own. If these are yours, change the cluster's name garage`},
-		{"passwords", strings.ReplaceAll(text, "10.", "172."), `c.toml:12:1: node.bmc.password is a placeholder, "…" (also on line 33): write the real value`},
+		{
+			"passwords", strings.Replace(strings.ReplaceAll(text, "10.", "172."), `action = "warn"`, "user = \"ha\"\npassword = \"…\"", 1),
+			`c.toml:12:1: node.bmc.password is a placeholder, "…" (also on line 33): write the real value`,
+		},
 		{"another name", strings.Replace(filled, `"garage"`, `"attic"`, 1), ""},
 		{"another address", strings.Replace(filled, `10.0.0.50`, `10.0.0.51`, 1), ""},
 	} {

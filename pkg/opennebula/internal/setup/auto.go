@@ -116,8 +116,15 @@ func (s *Server) setUpIfChanged(ctx context.Context, service core.ServiceName) e
 	case digest == row.Value.Digest:
 		return s.changeAutoSetup(ctx, service, "", func(row *opennebula.AutoSetup) { row.Failure = "" })
 	}
-	done, err := s.setUp(ctx, opennebula.SetupRequest{Service: service})
+	f, err := s.openFrontEnd(service)
+	if err != nil {
+		return err
+	}
+	done, err := s.install(ctx, f, nil)
 	s.Log.Info("set up OpenNebula", "service", string(service), "by", "keepone", "did", done.Did, "err", err)
+	if err == nil {
+		done, err = s.checkAll(ctx, f, done)
+	}
 	if err != nil {
 		return err
 	}

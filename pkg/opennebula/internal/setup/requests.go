@@ -80,30 +80,31 @@ func (s *Server) awaitTurn(ctx context.Context) bool {
 
 // setUpOnRequest runs an operator's setup, after which keepone keeps it current.
 func (s *Server) setUpOnRequest(ctx context.Context, ask opennebula.SetupRequest) (opennebula.SetupDone, error) {
-	done, err := s.setUp(ctx, ask)
-	if err != nil {
-		return done, err
-	}
-	return done, s.changeAutoSetup(ctx, ask.Service, "", func(row *opennebula.AutoSetup) { *row = opennebula.AutoSetup{Digest: unreadCloud} })
-}
-
-// setUp installs what is missing in a front-end on this node, corrects its settings, and checks the result.
-func (s *Server) setUp(ctx context.Context, ask opennebula.SetupRequest) (opennebula.SetupDone, error) {
-	done := opennebula.SetupDone{Node: s.Node}
 	f, err := s.openFrontEnd(ask.Service)
 	if err != nil {
+		return opennebula.SetupDone{}, err
+	}
+	done, err := s.install(ctx, f, ask.Pause)
+	if err != nil {
 		return done, err
 	}
-	if done.Did, err = f.Setup(ctx, ask.Pause); err != nil {
+	if err := s.changeAutoSetup(ctx, ask.Service, "", func(row *opennebula.AutoSetup) { *row = opennebula.AutoSetup{Digest: unreadCloud} }); err != nil {
+		return done, err
+	}
+	return s.checkAll(ctx, f, done)
+}
+
+// install adds what is missing in a front-end on this node, and corrects its settings.
+func (s *Server) install(ctx context.Context, f *FrontEnd, pause *int) (done opennebula.SetupDone, err error) {
+	done.Node = s.Node
+	if done.Did, err = f.Setup(ctx, pause); err != nil {
 		return done, err
 	}
 	if done.Did, err = carryOut(done.Did, func() (string, error) { return s.beginRestarts(ctx, f) }); err != nil {
 		return done, err
 	}
-	if done.Did, err = s.fixSite(ctx, ask.Service, done.Did); err != nil {
-		return done, err
-	}
-	return s.checkAll(ctx, f, done)
+	done.Did, err = s.fixSite(ctx, f.Service, done.Did)
+	return done, err
 }
 
 // removeSetup reverts the setup of a front-end on this node. It changes State first, which needs no response from OpenNebula.
