@@ -35,14 +35,22 @@ func (d *departure) check(snapshot op.Snapshot) error {
 			d.Service, d.dir, d.lxcLine("lxc-start"))
 	case !snapshot.Facts.Quorum:
 		return errors.New("the cluster has no quorum: see `keepone status`")
-	case !isRunning && !hasBegun && d.removesHooks(state):
+	}
+	if err := checkCloud(state); err != nil {
+		return err
+	}
+	if err := checkDatabase(state, d.Service); err != nil {
+		return err
+	}
+	mayBeRetired := !isRunning && (hasBegun || d.Force) // keepone could then never finish its work
+	if err := checkRestarts(state, d.Service); err != nil && !mayBeRetired {
+		return err
+	}
+	if !isRunning && !hasBegun && d.removesHooks(state) {
 		return fmt.Errorf("%s is not running, so keepone can't remove its hook from OpenNebula: start it first, or add --keep-hooks", d.Service)
 	}
 	if _, err := net.InterfaceByName(spec.Network.Bridge); err != nil && spec.Network.Bridge != "" {
 		return fmt.Errorf("this node has no bridge %s: run the command on a node that can run the service", spec.Network.Bridge)
-	}
-	if err := checkCloud(state); err != nil {
-		return err
 	}
 	return d.checkShares(snapshot, *spec)
 }
