@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
@@ -29,12 +30,34 @@ type Stopped struct {
 	Doubtful []int `json:",omitempty"`
 	// Turn is core.TurnedBack.At when Doubtful was last updated. After a later turn all VMs are doubtful.
 	Turn core.Time `json:",omitempty"`
+	// Seen contains the VMs that were shut down during an upgrade or a rollback. Such a VM is not doubtful if OpenNebula lists
+	// it as it was seen.
+	Seen map[int]SeenVM `json:",omitempty"`
 
 	Since core.Time `json:",omitempty"` // when the last VM was added
 	Due   core.Time `json:",omitempty"` // since then the VMs are to run again. 0: they stay off
 	// Until is how long a VM that still runs is watched, because its guest may be about to obey the shutdown request.
 	Until core.Time `json:",omitempty"`
 	Waits []Wait    `json:",omitempty"` // the VMs that are due and can't start now
+}
+
+// SeenVM is what libvirt has reported about a VM just before its shutdown.
+type SeenVM struct {
+	Host    string    // its name in the cluster document, or else in OpenNebula
+	Created time.Time `json:",omitzero"`
+	Disks   []string  `json:",omitempty"`
+}
+
+// PutStopped returns the command that stores the row of a front-end. It omits Seen and Waits from a row that is too large,
+// because neither may keep a VM from being recorded or started.
+func PutStopped(s *core.State, service core.ServiceName, row Stopped) (core.SetRow, error) {
+	command, err := StoppedVMs.Put(s, string(service), row)
+	if err == nil && len(command.Value) > s.MaxRowSize() {
+		row.Seen = nil
+		row.Waits = nil
+		command, err = StoppedVMs.Put(s, string(service), row)
+	}
+	return command, err
 }
 
 // StoppedOf returns the row of a front-end, or the zero one.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -269,6 +270,8 @@ func (r *Restarter) storeStopped(ctx context.Context, state *core.State, s *inve
 	for _, list := range []*[]int{&row.VMs, &row.ByOpenNebula, &row.Doubtful} {
 		*list = slices.DeleteFunc(slices.Clone(*list), isFinished)
 	}
+	row.Seen = maps.Clone(row.Seen)
+	maps.DeleteFunc(row.Seen, func(vm int, _ opennebula.SeenVM) bool { return !slices.Contains(row.VMs, vm) })
 	row.Waits = s.waitsOf(p, row.VMs)
 	next := paceWatch
 	switch {
@@ -278,11 +281,7 @@ func (r *Restarter) storeStopped(ctx context.Context, state *core.State, s *inve
 		next = paceBusy
 	}
 	key := string(r.Service)
-	command, err := opennebula.StoppedVMs.Put(state, key, row)
-	if err == nil && len(command.Value) > state.MaxRowSize() { // explanations must not keep a VM from starting
-		row.Waits = nil
-		command, err = opennebula.StoppedVMs.Put(state, key, row)
-	}
+	command, err := opennebula.PutStopped(state, r.Service, row)
 	if err != nil || command.Value == state.Rows(opennebula.StoppedVMs.Name)[key].Value {
 		return next, err
 	}

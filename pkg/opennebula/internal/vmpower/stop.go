@@ -109,6 +109,8 @@ type stopHost struct {
 	node    core.NodeName // whose keeponed reaches its libvirt; empty: the front-end logs in
 	domains libvirt.Domains
 	isRead  bool
+	// described contains the domains with their disks, if the round records those.
+	described []libvirt.VM
 
 	shutDown, destroy []int
 }
@@ -135,6 +137,7 @@ func (s *Server) stopGuests(ctx context.Context, _ requests.Caller, ask opennebu
 	s.readClouds(ctx, r)
 	r.findHosts()
 	s.readHosts(ctx, r)
+	s.describeHosts(ctx, r)
 	r.now = clock.Now(ctx)
 	r.decide()
 	for _, c := range r.clouds {
@@ -307,7 +310,7 @@ func (s *Server) recordStopped(ctx context.Context, c *stopCloud, basis opennebu
 			return nil, nil
 		}
 		row.Since = s.Cluster.Now()
-		command, err := opennebula.StoppedVMs.Put(state, string(c.service), row)
+		command, err := opennebula.PutStopped(state, c.service, row)
 		command.Service = c.service
 		return command, err
 	})

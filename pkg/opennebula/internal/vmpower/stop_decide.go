@@ -267,6 +267,7 @@ func (r *stopRound) stopByOpenNebula(h *stopHost, vm listedVM) {
 func (r *stopRound) add(h *stopHost, vm int) {
 	if h.cloud != nil {
 		h.cloud.add.VMs = append(h.cloud.add.VMs, vm)
+		r.see(h.cloud, h, vm)
 		return
 	}
 	for _, c := range r.unreadClouds() {
@@ -274,6 +275,7 @@ func (r *stopRound) add(h *stopHost, vm int) {
 			c.add.OnNodes = map[core.NodeName][]int{}
 		}
 		c.add.OnNodes[h.machine] = append(c.add.OnNodes[h.machine], vm)
+		r.see(c, h, vm)
 	}
 }
 
@@ -284,6 +286,7 @@ func withStopped(state *core.State, service core.ServiceName, add opennebula.Sto
 		VMs:          opennebula.SortedSet(slices.Concat(was.VMs, add.VMs)),
 		ByOpenNebula: opennebula.SortedSet(slices.Concat(was.ByOpenNebula, add.ByOpenNebula)),
 		OnNodes:      maps.Clone(was.OnNodes), Turn: turn.At, Since: was.Since,
+		Seen: mergeSeen(was.Seen, add.Seen),
 	}
 	for node, vms := range add.OnNodes {
 		if row.OnNodes == nil {

@@ -124,11 +124,13 @@ type hypervisorOrder struct {
 	Host              string
 	ShutDown, Destroy []int
 	Basis             opennebula.RowVersion
+	Describe          bool `json:",omitempty"` // list them with their disks instead
 }
 
 type hypervisorResponse struct {
-	Domains libvirt.Domains
-	Results libvirt.Results
+	Domains   libvirt.Domains
+	Results   libvirt.Results
+	Described []libvirt.VM `json:",omitempty"`
 }
 
 func (s *Server) hypervisorHere(ctx context.Context, _ string, order hypervisorOrder, _ func(string)) (hypervisorResponse, error) {
@@ -142,6 +144,10 @@ func (s *Server) hypervisorHere(ctx context.Context, _ string, order hypervisorO
 	}
 	var response hypervisorResponse
 	var err error
+	if order.Describe {
+		response.Described, err = libvirt.VMs(ctx, run)
+		return response, err
+	}
 	if len(order.ShutDown)+len(order.Destroy) == 0 {
 		response.Domains, err = libvirt.List(ctx, run)
 		if errors.Is(err, libvirt.ErrNone) {
