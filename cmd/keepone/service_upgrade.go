@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -57,24 +58,30 @@ func serviceAndCommand(cmd *cobra.Command, args []string) error {
 }
 
 func serviceUpgradeCommand(c *console.Console) *cobra.Command {
-	var autoRollback bool
+	var autoRollback, keepFailed bool
 	cmd := &cobra.Command{
 		Use:   "upgrade SERVICE -- COMMAND...",
 		Short: "Upgrade the software in a service, with a snapshot first",
 		Long: "Takes a snapshot of the volume, runs COMMAND in the running container, restarts the service, and waits until its " +
 			"probes pass. Try COMMAND with `keepone service rehearse` first.\n\n" +
+			"If COMMAND or the restart fails or is interrupted, the volume is rolled back to the snapshot, and the failed state is kept " +
+			"in another one. An upgrade is refused while a UPS is on battery.\n\n" +
 			"While COMMAND runs, failing probes neither restart nor move the service. It still fails over if its node is lost.\n\n" +
 			"The exit code is 0 if all steps succeeded, and 1 if COMMAND or the restart failed. Ctrl-C terminates COMMAND in the " +
 			"container.",
 		Args:    serviceAndCommand,
-		Example: "keepone service upgrade one --auto-rollback -- sh /root/upgrade.sh",
+		Example: "keepone service upgrade one -- sh /root/upgrade.sh\nkeepone service upgrade one --keep-failed -- sh /root/upgrade.sh",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if keepFailed && autoRollback && cmd.Flags().Changed("auto-rollback") {
+			return console.WrongUsage(errors.New("--keep-failed and --auto-rollback exclude each other"))
+		}
+		autoRollback = autoRollback && !keepFailed
 		var result volume.Upgraded
 		request := volume.UpgradeRequest{Service: core.ServiceName(args[0]), Command: args[1:], AutoRollback: autoRollback}
 		interrupted := fmt.Sprintf("the command in the container is terminated too. Snapshot before-upgrade-... contains the previous state: see `keepone volume snapshot list %s`", args[0])
 		if autoRollback {
-			c.Notice("keepone: if the upgrade fails, %s is rolled back to its current state. %s", args[0], staleStateWarning)
+			c.Notice("keepone: if the upgrade fails, %s is rolled back to its current state.", args[0])
 			interrupted = fmt.Sprintf("the command in the container is terminated, and %s is rolled back: `keepone history` shows the result", args[0])
 		}
 		if err := c.CallAttended(cmd.Context(), volume.MethodUpgrade, request, &result, interrupted); err != nil {
@@ -97,6 +104,7 @@ func serviceUpgradeCommand(c *console.Console) *cobra.Command {
 			"To keep the upgrade:  keepone volume snapshot remove %[1]s %[2]s\n", args[0], result.Snapshot)
 		return nil
 	}
-	cmd.Flags().BoolVar(&autoRollback, "auto-rollback", false, "roll the volume back if the upgrade fails or is interrupted")
+	cmd.Flags().BoolVar(&keepFailed, "keep-failed", false, "do not roll the volume back if the upgrade fails or is interrupted")
+	cmd.Flags().BoolVar(&autoRollback, "auto-rollback", true, "roll the volume back if the upgrade fails or is interrupted")
 	return cmd
 }

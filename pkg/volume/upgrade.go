@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -44,8 +45,8 @@ type Upgraded struct {
 const (
 	// workCommand makes the holder run an operator's command in the container.
 	workCommand = "command"
-	// commandTimeout is the timeout for the time for which failing probes have no consequence.
-	commandTimeout = 4 * time.Hour
+	// CommandTimeout limits the command, during which failing probes have no consequence.
+	CommandTimeout = 4 * time.Hour
 	// writeBackTimeout is the timeout for the write-back of what a command has written, also on slow disks.
 	writeBackTimeout = 10 * time.Minute
 	// lostHolderTimeout is how long an upgrade waits for the failover if the holder is lost.
@@ -69,7 +70,7 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 	}
 	ctx, end := requests.CancelWithCaller(daemon)
 	defer end()
-	ctx, cancel := clock.WithTimeout(ctx, commandTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, CommandTimeout)
 	defer cancel()
 	s.Log.Info("an operator's command is running in the container; failed probes are ignored meanwhile", "service", string(order.Service), "by", by)
 	exit, err = s.RunCommand(ctx, order.Service, order.Command, requests.Output(ctx, say))
@@ -104,6 +105,9 @@ func (s *Server) upgrade(ctx context.Context, c requests.Caller, request Upgrade
 	case state.Maintenance.On:
 		return Upgraded{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", request.Service)
 	}
+	if err := s.checkMains(&state); err != nil {
+		return Upgraded{}, err
+	}
 	if request.AutoRollback {
 		if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
 			return Upgraded{}, err
@@ -112,6 +116,18 @@ func (s *Server) upgrade(ctx context.Context, c requests.Caller, request Upgrade
 	return requests.DetachSending(ctx, s.Server, send, func(daemon context.Context, send func(any) error) (Upgraded, error) {
 		return s.upgradeOn(ctx, daemon, c, g.Node, request, send)
 	})
+}
+
+// checkMains refuses an upgrade on battery, because the shutdown of the cluster would not wait for it.
+func (s *Server) checkMains(state *core.State) error {
+	if s.OnBattery == nil {
+		return nil
+	}
+	if upses := s.OnBattery(state); len(upses) > 0 {
+		return api.Refuse("%s on battery, and a shutdown would interrupt the upgrade: repeat the command when mains power is back. `keepone power status` shows details",
+			phrase.Plural(len(upses), "UPS "+upses[0]+" is", "the UPSes "+phrase.Enumerate(upses, "and")+" are"))
+	}
+	return nil
 }
 
 // upgradeOn executes the upgrade. ctx is canceled when the caller disconnects.

@@ -9,7 +9,7 @@ import (
 
 // UnfinishedUpgrades has a row for a service from just before the command of its upgrade until the upgrade has
 // succeeded or is rolled back. With it the start after an orderly stop finishes an upgrade whose node was switched
-// off. Outside of an orderly stop the leader removes a row whose operation has finished.
+// off. Outside of an orderly stop the leader takes over a row whose operation has finished.
 var UnfinishedUpgrades = table.Table[UnfinishedUpgrade]{Name: "unfinished-upgrades"}
 
 // UnfinishedUpgrade is a row of UnfinishedUpgrades.
@@ -21,6 +21,8 @@ type UnfinishedUpgrade struct {
 	Applied bool `json:",omitempty"`
 	// Reported means that the history contains the failure of the upgrade.
 	Reported bool `json:",omitempty"`
+	// TakenOver means that the node that ran the upgrade is lost, and that the leader rolls it back.
+	TakenOver bool `json:",omitempty"`
 }
 
 // recordUpgrade stores the row of an upgrade. Below its level it stores nothing, because an older leader would leave the

@@ -36,7 +36,7 @@ func (d *daemon) newRequests() *requests.Server {
 	d.frontEnd = &frontend.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.devices.power.IsOff, ListVMs: d.listVMs, Guests: d.guests()}
 	d.frontEnd.HasPlan = planned.IsActive
 	d.frontEnd.Handle()
-	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, Jobs: volume.Jobs{
+	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, OnBattery: planned.UPSesOnBattery, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
 		WriteBack: d.writeBack,
 	}}

@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-// `keepone service upgrade --auto-rollback` has to roll back an upgrade that fails. An operator repairs the volume
+// `keepone service upgrade` has to roll back an upgrade that fails. An operator repairs the volume
 // only after that command has exited.
 
 // failedUpgradeBound is how long keepone may need to notice that the upgraded service does not start.

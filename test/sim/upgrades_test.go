@@ -17,7 +17,7 @@ func (p played) wantRollback() time.Duration {
 	return done.At
 }
 
-// The battery gets low while `keepone service upgrade --auto-rollback` runs its command.
+// The battery gets low while `keepone service upgrade` runs its command.
 func TestStopDuringAnUpgrade(t *testing.T) {
 	p := play(t, "plans\nprefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 22s battery-low for 60s\nrun 5m")
 	p.wantRollback()

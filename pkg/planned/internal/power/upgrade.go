@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-// This file finishes a `keepone service upgrade` that a shutdown has interrupted.
+// This file finishes a `keepone service upgrade` that a shutdown or the loss of its node has interrupted.
 
 const (
 	// undoWindow is how long after the beginning of a shutdown a running service may be rolled back. A cancelled
@@ -30,6 +30,7 @@ type upgrade struct {
 	volume.UnfinishedUpgrade
 	service core.ServiceName
 	changed core.Time // of its row
+	written time.Time // the wall clock at that change
 }
 
 // unfinishedUpgrades returns the upgrades in the order of their services.
@@ -37,7 +38,7 @@ func unfinishedUpgrades(state *core.State) []upgrade {
 	rows := volume.UnfinishedUpgrades.All(state)
 	var all []upgrade
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
-		all = append(all, upgrade{UnfinishedUpgrade: rows[name].Value, service: core.ServiceName(name), changed: rows[name].At})
+		all = append(all, upgrade{UnfinishedUpgrade: rows[name].Value, service: core.ServiceName(name), changed: rows[name].At, written: rows[name].Wall})
 	}
 	return all
 }
@@ -47,8 +48,7 @@ func (u upgrade) isAttended(state *core.State) bool {
 	return slices.ContainsFunc(state.RunningOperations(u.service), func(o core.Operation) bool { return o.Token == u.Operation })
 }
 
-// upgradeRunBy describes an upgrade that a node is running, or returns "". Only that node, or the start after a shutdown
-// of the whole cluster, rolls a failed upgrade back.
+// upgradeRunBy describes an upgrade that a node is running, or returns "". Without that node the upgrade fails.
 func upgradeRunBy(state *core.State, node core.NodeName) string {
 	for _, name := range state.ServiceNames() {
 		for _, o := range state.RunningOperations(name) {
@@ -169,13 +169,50 @@ func abandonedUpgrades(state *core.State) []upgrade {
 
 func hasAbandonedUpgrade(state *core.State) bool { return len(abandonedUpgrades(state)) > 0 }
 
-// forgetUpgrades removes the rows of abandoned upgrades. I8: otherwise a later shutdown would roll a service back that
-// has been in use since.
+// awaitsTakeOver reports whether the leader has to roll back an abandoned upgrade. I8: it does so only once, only soon after
+// the failure, and not while an operator is at work, because a rollback also undoes what users have done since.
+func (u upgrade) awaitsTakeOver(state *core.State, now time.Time) bool {
+	hasFailedUnnoticed := u.AutoRollback && !u.Applied && !u.Reported
+	wasTried := slices.ContainsFunc(state.Requests, func(r core.Request) bool {
+		return r.Kind == core.RequestRollback && r.Service == u.service && r.At > u.changed
+	})
+	isLeftToOperator := state.Maintenance.On || state.Services[u.service].Stopped
+	window := undoWindow
+	if !u.TakenOver {
+		window += volume.CommandTimeout
+	}
+	return hasFailedUnnoticed && !wasTried && !isLeftToOperator && now.Sub(u.written) < window
+}
+
+// takeOver takes the next step to roll back an abandoned upgrade. The next round repeats a step that fails.
+func (s *Controller) takeOver(ctx context.Context, state *core.State, u upgrade) {
+	if u.TakenOver {
+		request := volume.RollbackRequest{Service: u.service, To: u.Snapshot, NoWait: true}
+		_, _ = daemon.Call[volume.RolledBack](ctx, s.Daemon, volume.MethodRollback, request) // it is refused during a failover
+		return
+	}
+	u.TakenOver = true
+	put, err := volume.UnfinishedUpgrades.Put(state, string(u.service), u.UnfinishedUpgrade)
+	if err != nil {
+		return
+	}
+	put.EventKind = core.EventVolume
+	put.Service = u.service
+	put.Reason = fmt.Sprintf("an upgrade of %s was interrupted with the node that ran it, so keepone rolls back to snapshot %s", u.service, u.Snapshot)
+	_ = s.Commit(ctx, put)
+}
+
+// forgetUpgrades rolls abandoned upgrades back, and removes their rows. I8: otherwise a later shutdown would roll a service
+// back that has been in use since.
 func (s *Controller) forgetUpgrades(ctx context.Context, state *core.State) {
 	if !s.Leads() {
 		return
 	}
 	for _, u := range abandonedUpgrades(state) {
+		if u.awaitsTakeOver(state, clock.Now(ctx)) {
+			s.takeOver(ctx, state, u)
+			continue
+		}
 		reason := ""
 		switch {
 		case u.Reported || u.isRolledBack(state):

@@ -248,3 +248,43 @@ func TestAbandonedUpgradesAreForgotten(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaderRollsBackAnUpgradeThatHasLostItsNode(t *testing.T) {
+	failed := volume.UnfinishedUpgrade{AutoRollback: true}
+	for name, c := range map[string]struct {
+		row       volume.UnfinishedUpgrade
+		age       time.Duration
+		prepare   func(*upgradeSite)
+		rollbacks int
+	}{
+		"during its command":         {row: failed, age: time.Hour, rollbacks: 1},
+		"with --keep-failed":         {},
+		"after its command":          {row: volume.UnfinishedUpgrade{AutoRollback: true, Applied: true}},
+		"its operator was told":      {row: volume.UnfinishedUpgrade{AutoRollback: true, Reported: true}},
+		"long ago":                   {row: failed, age: 24 * time.Hour},
+		"refused for too long":       {row: volume.UnfinishedUpgrade{AutoRollback: true, TakenOver: true}, age: time.Hour},
+		"an operator has stopped it": {row: failed, prepare: (*upgradeSite).stop},
+		"in maintenance mode":        {row: failed, prepare: func(s *upgradeSite) { s.Has.Maintenance.On = true }},
+	} {
+		s := newUpgradeSite(t, c.row)
+		if c.prepare != nil {
+			c.prepare(s)
+		}
+		for range 4 {
+			row := s.Has.Tables[volume.UnfinishedUpgrades.Name]["one"]
+			if s.hasRow() {
+				row.Wall = time.Now().Add(-c.age)
+				s.Has.Tables[volume.UnfinishedUpgrades.Name]["one"] = row
+			}
+			c.age = 0
+			state := s.State()
+			s.controller.forgetUpgrades(t.Context(), &state)
+			if state = s.State(); state.RollsBack("one") {
+				s.answerRollback(core.RequestFailed) // it must not be repeated
+			}
+		}
+		if len(s.rollbacks) != c.rollbacks || s.hasRow() {
+			t.Errorf("%s: rollbacks %v, row %t", name, s.rollbacks, s.hasRow())
+		}
+	}
+}
