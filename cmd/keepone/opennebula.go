@@ -153,7 +153,7 @@ func reconcileCommand(c *console.Console) *cobra.Command {
 			"several commands.\n\n" +
 			"After a rollback or restore of the volume, OpenNebula starts no VM until every host has reported which VMs it runs. If " +
 			"keepone can't query a host, compare `virsh list` on that host with OpenNebula yourself, and confirm it with --checked " +
-			"HOST.\n\n" +
+			"HOST. That also accepts VMs that run on the right host, with other disks or in another state than OpenNebula lists.\n\n" +
 			"The exit code is 1 if something is left to do.",
 		Args:    cobra.ExactArgs(1),
 		Example: "keepone opennebula reconcile one\nkeepone opennebula reconcile one --apply",
@@ -187,7 +187,7 @@ func reconcileCommand(c *console.Console) *cobra.Command {
 		return err
 	}
 	cmd.Flags().BoolVar(&apply, "apply", false, "run the safe repair commands")
-	cmd.Flags().StringSliceVar(&checked, "checked", nil, "`host` that keepone can't query, and that you have verified to run no VM that OpenNebula lists elsewhere")
+	cmd.Flags().StringSliceVar(&checked, "checked", nil, "`host` whose VMs and disks you have compared with OpenNebula yourself")
 	outputFlag(cmd, &output)
 	return cmd
 }

@@ -19,8 +19,8 @@ func volumeRollbackCommand(c *console.Console) *cobra.Command {
 		Short: "Roll a service's volume back to a snapshot",
 		Long: "Stops the service, saves its current state as a new snapshot, and rolls the volume back. The service is then started, " +
 			"even if it was stopped before. If a node is lost in the meantime, the next node completes the rollback.\n\n" +
-			"VMs keep running, but OpenNebula's database returns to the time of the snapshot. Run `keepone opennebula reconcile` " +
-			"before you start a VM.",
+			"VMs keep running, but OpenNebula's database returns to the time of the snapshot. Nobody can start a VM until keepone " +
+			"has compared the database with the hosts. `keepone opennebula reconcile` shows the differences.",
 		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "to"},
 		Example:     "keepone volume rollback one --to before-upgrade",
@@ -49,8 +49,8 @@ func volumeRollbackCommand(c *console.Console) *cobra.Command {
 
 // staleStateWarning is printed before a volume is reset to an earlier state.
 const staleStateWarning = "If the service is an OpenNebula front-end, its database may then be wrong about where virtual machines run. " +
-	"Do not start a VM before `keepone opennebula reconcile` has compared the database with the hosts. " +
-	"If keepone can log in to OpenNebula, and its own upgrade is finalized, it disables the hosts until then."
+	"Provided that its own upgrade is finalized, keepone lets OpenNebula start or change no VM until it has compared the database with the hosts. " +
+	"`keepone opennebula reconcile` shows the differences."
 
 // confirmStaleState asks for confirmation with staleStateWarning, and prints the warning even with --yes.
 func confirmStaleState(ctx context.Context, c *console.Console, what string) error {

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 
+	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
@@ -41,6 +43,11 @@ func (c *containers) Start(ctx context.Context, plan worker.Plan) (init release.
 	// The last container's link may still exist: the kernel removes a dead network namespace later.
 	if err := netif.Remove(plan.Container.Link); err != nil {
 		return init, 0, err
+	}
+	if mark := plan.Container.SSHGate; mark != "" {
+		if err := sshgate.Close(filepath.Join(plan.Volume.Mount, "rootfs"), mark); err != nil {
+			return init, 0, fmt.Errorf("keep OpenNebula from logging in to its hosts after a rollback or restore: %w", err)
+		}
 	}
 	c.readAhead, err = activate.StartReadAhead(worker.Self, plan)
 	if err != nil {

@@ -83,10 +83,15 @@ func rollbackProblems(snapshot op.Snapshot, list *report.Problems) {
 		_, restarts := Restarts(&snapshot.State, name)
 		hasEnded := !state.RollsBack(name) && snapshot.Facts.Now.Sub(service.TurnedBack.At) > rollbackStartTime
 		awaitsComparison := service.TurnedBack.Pending() && service.IsTurnedBack()
-		if awaitsComparison && hasEnded && restarts {
+		isGateClosed := state.Level >= core.LevelSafeDefaults
+		if awaitsComparison && hasEnded && (restarts || isGateClosed) {
+			title := report.Fact("restarts of VMs are suspended until keepone has compared the database with every host")
+			if isGateClosed {
+				title = report.Fact("nobody can start, stop or change a VM until keepone has compared the database with every host")
+			}
 			list.Report(report.RankAtRisk, report.Finding{
 				Kind: "comparison", Subject: report.AboutService(name), JoinsCard: report.CardID("repair", name),
-				Title: report.Fact("restarts of VMs are suspended until keepone has compared the database with every host"),
+				Title: title,
 				Steps: []string{fmt.Sprintf("`keepone opennebula reconcile %s` shows what the comparison waits for", name)},
 			})
 		}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -159,11 +160,21 @@ func (r *runner) plan(s core.State, g core.Grant) (worker.Plan, bool) {
 			Mount: filepath.Join(p.Volumes, string(r.name)), RunDir: release.Dir(p.Run, r.name),
 		},
 		Takeover:  Takeover(s, r.name, g.Epoch),
-		Container: worker.Container{Name: string(r.name), Network: spec.Network, Link: linkName(r.name), Shares: spec.Shares},
+		Container: worker.Container{Name: string(r.name), Network: spec.Network, Link: linkName(r.name), Shares: spec.Shares, SSHGate: sshGate(s, r.name)},
 		Cgroup:    filepath.Join(cgroup, "run"), MapCgroup: filepath.Join(cgroup, "map"),
 		Limit: spec.StartLimit, Rollback: s.RollsBack(r.name), StopLimit: spec.StopLimit, Stage: g.Stage,
 		CephPatience: min(cephPatience(s), spec.StartLimit/2), // the start itself needs time too
 	}, true
+}
+
+// sshGate returns the mark of a rollback or restore after which the service must not reach its hosts yet (I3), or "". A
+// holder of an older version would never open the gate.
+func sshGate(s core.State, name core.ServiceName) string {
+	service := s.Services[name]
+	if !service.IsTurnedBack() || s.Level < core.LevelSafeDefaults {
+		return ""
+	}
+	return sshgate.Mark(service.TurnedBack)
 }
 
 // cephRecovery is how long Ceph needs by its own timeouts after it has lost a node, with some reserve.

@@ -67,6 +67,8 @@ type Container struct {
 	Network core.NetworkSpec
 	Link    string           // name of the host's end of its veth pair; at most 15 bytes
 	Shares  []core.ShareSpec `json:",omitempty"`
+	// SSHGate is the mark with which the container's SSH gate is closed before it starts. Empty: the gate is left as it is.
+	SSHGate string `json:",omitempty"`
 }
 
 // Step is a step of an activation.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
@@ -81,6 +82,9 @@ func (f Comparison) doubtAbout(vm oned.VM) doubt {
 	if vmstate.Of(d).Phase == vmstate.Resting || vmstate.WasPoweredOffByUser(d) || d.Needs.NoRestart {
 		return noDoubt // keepone would not start it anyway
 	}
+	if f.WasStoppedAsListed(vm) {
+		return noDoubt
+	}
 	return f.doubtOfHost(vm)
 }
 
@@ -89,6 +93,26 @@ func (f Comparison) doubtAbout(vm oned.VM) doubt {
 func (f Comparison) RunsAsListed(vm oned.VM) bool {
 	d, isRead := f.Details[vm.ID]
 	return isRead && d.State == oned.StateActive && f.doubtOfHost(vm) == noDoubt
+}
+
+// WasStoppedAsListed reports whether keepone has shut the VM down on the host and with the disks that OpenNebula lists, and
+// whether it has run nowhere since. It needs the Places and the VM's details.
+func (f Comparison) WasStoppedAsListed(vm oned.VM) bool {
+	seen, isRecorded := f.Seen[vm.ID]
+	d, isRead := f.Details[vm.ID]
+	if !isRecorded || !isRead || !isOn(vm) {
+		return false
+	}
+	machine, _ := f.State.Spec.MachineOf(vm.Host)
+	isSameHost := seen.Host == vm.Host || seen.Host == string(machine)
+	isSameVM := !isAnotherVM(libvirt.VM{Created: seen.Created}, vm)
+	isDetached := func(disk oned.PersistentDisk) bool { return !disk.IsAmong(seen.Disks) }
+	hasSameDisks := !slices.ContainsFunc(d.Needs.Persistent, isDetached) && len(d.UnlistedDisks(seen.Disks)) == 0
+	runs := slices.ContainsFunc(f.Places, func(p Place) bool {
+		_, runs := p.domain(vm.ID)
+		return runs
+	})
+	return isSameHost && isSameVM && hasSameDisks && !runs && f.takenDisks(vm.ID) == ""
 }
 
 // doubtOfHost returns why the VM's host does not confirm it.

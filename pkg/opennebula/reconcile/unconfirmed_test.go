@@ -157,7 +157,7 @@ func TestUnconfirmedVMGetsNoOrder(t *testing.T) {
 
 func TestAdviceForADetachedDisk(t *testing.T) {
 	f := afterRollback()
-	runsWith("one/one-40")(&f)
+	runsWith("context")(&f)
 	f.Unconfirmed = f.Confirm(opennebula.Unconfirmed{AndAbove: true})
 	if found := f.Compare(nil); len(found) != 1 || !found[0].InStatus || !strings.Contains(found[0].Reason, "onevm disk-detach") {
 		t.Errorf("%+v", found)
@@ -185,6 +185,8 @@ func TestDiskThatAnotherVMHasGot(t *testing.T) {
 		}
 	}
 	expect(12, "then remove one/one-4 with `onevm disk-detach`")
+	expect(13, "runs with one/one-4, which OpenNebula does not list")
+	f.Places[1].Accepted = true
 	expect(13, "may give one/one-4 to another VM")
 	f.Places[1].VMs = f.Places[1].VMs[:1] // an operator shuts it down
 	expect(12, "VM 13 on kvm1 uses its disk one/one-4")

@@ -25,6 +25,8 @@ type Place struct {
 	// proven off runs none.
 	Failure string
 	Checked bool // it could not be queried, and an operator has checked it
+	// Accepted means that an operator has checked the machine, so the states and disks of its own VMs delay no comparison.
+	Accepted bool
 }
 
 // NoHost is the HostID of a machine that OpenNebula does not know as a host.
@@ -40,6 +42,8 @@ type Comparison struct {
 	Later []oned.VM
 	// Unconfirmed is what Confirm has returned.
 	Unconfirmed opennebula.Unconfirmed
+	// Seen contains the VMs that keepone has shut down during an upgrade or a rollback.
+	Seen map[int]opennebula.SeenVM
 }
 
 // OrdersVM reports whether the Places are needed: a command may start a VM, or a finding depends on what a host runs.
@@ -47,15 +51,17 @@ func OrdersVM(found []Finding) bool {
 	return slices.ContainsFunc(found, func(f Finding) bool { return f.ifAbsent || (f.VM != opennebula.NoVM && f.Order != "") })
 }
 
-// Agrees reports whether every machine was queried, and runs only VMs that OpenNebula lists there.
+// Agrees reports whether every machine was queried, and runs only VMs that OpenNebula lists there. After a rollback or
+// restore OpenNebula must also know that they run, and which disks they have open.
 func (f Comparison) Agrees() bool {
-	return len(f.Places) > 0 && !slices.ContainsFunc(f.Places, func(p Place) bool { return p.Failure != "" }) && len(f.misplaced()) == 0
+	hasAllResponses := len(f.Places) > 0 && !slices.ContainsFunc(f.Places, func(p Place) bool { return p.Failure != "" })
+	return hasAllResponses && len(f.misplaced()) == 0 && len(f.unknownWriters()) == 0
 }
 
 // Compare returns the findings without orders for VMs that run, or may run, elsewhere than OpenNebula
 // believes. A second start would destroy their disks (I3).
 func (f Comparison) Compare(found []Finding) []Finding {
-	misplaced := f.misplaced()
+	misplaced := slices.Concat(f.misplaced(), f.unknownWriters())
 	all := make([]Finding, 0, len(found)+len(misplaced))
 	for _, one := range found {
 		switch {
@@ -207,7 +213,7 @@ func (f Comparison) misplaced() []Finding {
 		for _, runs := range place.VMs {
 			vm, has := known[runs.ID]
 			stranger := !has || isAnotherVM(runs, vm)
-			stop := fmt.Sprintf("virsh --connect qemu:///system shutdown one-%d", runs.ID)
+			stop := shutdownCommand(runs.ID)
 			one := Finding{HostID: place.HostID, Finding: opennebula.Finding{
 				Host: place.Name, VM: runs.ID, Name: strings.TrimSpace(runs.Name), State: "not in OpenNebula", Needs: opennebula.NeedsOperator, Command: stop,
 			}}
@@ -264,12 +270,6 @@ func (f Comparison) unasked() []Finding {
 	if !f.TurnedBack.Pending() {
 		return nil
 	}
-	var names []string // a confirmation counts for one call, so each command has all of them
-	for _, place := range f.Places {
-		if place.Failure != "" || place.Checked {
-			names = append(names, place.Name)
-		}
-	}
 	var all []Finding
 	for _, place := range f.Places {
 		if place.Failure == "" {
@@ -279,10 +279,22 @@ func (f Comparison) unasked() []Finding {
 			Host: place.Name, VM: opennebula.NoVM, State: "not asked", Needs: opennebula.NeedsOperator,
 			Reason: fmt.Sprintf("since %s keepone has to know which VMs run there, but can't query the host: %s. Run `virsh list` there. "+
 				"If it lists only VMs that OpenNebula shows on this host, or none, confirm that. Check every host that the command names", f.turn(), place.Failure),
-			Command: fmt.Sprintf("keepone opennebula reconcile %s --checked %s", f.Service, strings.Join(names, ",")),
+			Command: f.checkedCommand(place),
 		}})
 	}
 	return all
+}
+
+// checkedCommand returns the command with which an operator confirms a place. A confirmation counts for one call, so the
+// command also names the other places that need one.
+func (f Comparison) checkedCommand(checked Place) string {
+	var names []string
+	for _, place := range f.Places {
+		if place.Name == checked.Name || place.Failure != "" || place.Checked || place.Accepted {
+			names = append(names, place.Name)
+		}
+	}
+	return fmt.Sprintf("keepone opennebula reconcile %s --checked %s", f.Service, strings.Join(names, ","))
 }
 
 // Ask returns the machines that may run VMs: OpenNebula's hosts, and those of the cluster document that it does

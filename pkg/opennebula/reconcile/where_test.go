@@ -49,7 +49,7 @@ func TestRunsElsewhere(t *testing.T) {
 		"no rollback, elsewhere":    {func(f *Comparison) { f.TurnedBack = core.TurnedBack{}; f.Places[1].VMs = []libvirt.VM{runs} }, stop + "it runs on kvm1", false},
 		"elsewhere":                 {func(f *Comparison) { f.Places[1].VMs = []libvirt.VM{runs} }, stop + "it runs on kvm1", false},
 		"on a node that is no host": {func(f *Comparison) { f.Places[2].VMs = []libvirt.VM{runs} }, stop + "it runs on n4", false},
-		"there already":             {func(f *Comparison) { f.Places[0].VMs = []libvirt.VM{runs} }, "wait  : it runs there", true},
+		"there already":             {func(f *Comparison) { f.Places[0].VMs = []libvirt.VM{runs} }, "wait  : it runs there", false},
 		"nowhere":                   {func(*Comparison) {}, "operator  onevm resume 12: OpenNebula knows it only from before the rollback", true},
 		"a host can't be asked":     {func(f *Comparison) { f.Places[1].Failure = "no route" }, "wait  : since the rollback of the volume it may run on kvm1", false},
 		"nothing was asked yet":     {func(f *Comparison) { f.Places = nil }, "wait  : keepone first compares", false},

@@ -104,6 +104,9 @@ func runAsSSH(ctx context.Context, args []string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, orderLimit)
 	defer cancel()
+	if err := readSSHConfig(ctx, sshConfig); err != nil {
+		return err
+	}
 	for {
 		_, err := askHost(ctx, args[0], args[1])
 		var failure *net.OpError

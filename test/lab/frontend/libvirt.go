@@ -65,9 +65,13 @@ func virsh(command string, running []int, out io.Writer) error {
 // runAs is the program's second name: "virsh" on a KVM host, and "runuser" in the front-end's container, which has
 // neither users nor SSH. There it takes `runuser -u oneadmin -- ssh … HOST 'virsh …'`.
 func runAs(ctx context.Context, name string, args []string) error {
-	switch {
-	case filepath.Base(name) == "virsh":
+	if filepath.Base(name) == "virsh" {
 		return virsh(strings.Join(args, " "), slices.Sorted(maps.Keys(guestsHere())), os.Stdout)
+	}
+	if err := readSSHConfig(ctx, sshConfig); err != nil {
+		return err
+	}
+	switch {
 	case len(args) >= 2 && isShellScript(args[len(args)-1]):
 		return runOnHost(ctx, args[len(args)-2], args[len(args)-1], os.Stdin, os.Stdout)
 	case len(args) < 2 || !strings.Contains(args[len(args)-1], "virsh"):

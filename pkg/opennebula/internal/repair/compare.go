@@ -27,7 +27,7 @@ const (
 func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 	f := r.facts
 	found := f.LeaveToRestart(r.service, reconcile.Find(f))
-	r.compared = reconcile.Comparison{Facts: f, Service: r.service}
+	r.compared = reconcile.Comparison{Facts: f, Service: r.service, Seen: opennebula.StoppedOf(&f.State, r.service).Seen}
 	var unconfirmed opennebula.Unconfirmed
 	if service := f.State.Services[r.service]; service.IsTurnedBack() || !service.TurnedBack.Pending() {
 		r.compared.TurnedBack = service.TurnedBack
@@ -39,6 +39,9 @@ func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 	needsConfirmation := !unconfirmed.IsEmpty() || len(doubtful) > 0
 	if r.compared.TurnedBack.Pending() || needsConfirmation || reconcile.OrdersVM(found) {
 		r.compared.Places = r.places(ctx, f)
+		if err := r.readMissingDetails(ctx, r.compared.NeedDisks()); err != nil {
+			return nil, err
+		}
 		if !r.compared.Agrees() { // the scheduler may have moved a VM while the machines were queried
 			r.compared.Later, _ = r.client.VMs(ctx) // without it, such a VM is reported until the next inspection
 		}
@@ -110,7 +113,8 @@ func (r *repair) fillPlace(ctx context.Context, f reconcile.Facts, place *reconc
 	defer cancel()
 	var err error
 	place.VMs, err = r.askPlace(ctx, f, *place)
-	place.Checked = err != nil && slices.Contains(r.checked, place.Name)
+	place.Accepted = slices.Contains(r.checked, place.Name)
+	place.Checked = err != nil && place.Accepted
 	if err != nil && !place.Checked {
 		place.Failure = err.Error()
 	}

@@ -9,26 +9,27 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// This file confirms VMs that got a shutdown request from keepone before or during a rollback, and that still run. Their
-// guests may obey late, and keepone starts them again only if their hosts have confirmed them since the rollback (I3).
+// This file confirms VMs that got a shutdown request from keepone before or during a rollback. keepone starts them again
+// only if their hosts have confirmed them since the rollback, or if OpenNebula lists them as they were at their shutdown (I3).
 
-// doubtfulStoppedVMs returns the doubtful VMs of opennebula.StoppedVMs that OpenNebula lists as active.
+// doubtfulStoppedVMs returns the doubtful VMs of opennebula.StoppedVMs that OpenNebula lists as active, or whose shutdown keepone has seen.
 func (r *repair) doubtfulStoppedVMs() []int {
 	turn := r.compared.TurnedBack
 	if turn.Cause == "" { // also while a rollback is only announced, because the database is still the old one
 		return nil
 	}
 	doubtful := opennebula.StoppedOf(&r.facts.State, r.service).DoubtfulAfter(turn.At)
-	var active []int
+	var confirmable []int
 	for _, vm := range r.facts.VMs {
-		if vm.State == oned.StateActive && slices.Contains(doubtful, vm.ID) {
-			active = append(active, vm.ID)
+		_, isSeen := r.compared.Seen[vm.ID]
+		if (vm.State == oned.StateActive || isSeen) && slices.Contains(doubtful, vm.ID) {
+			confirmable = append(confirmable, vm.ID)
 		}
 	}
-	return active
+	return confirmable
 }
 
-// confirmStopped removes the doubt from those of the VMs that run as OpenNebula lists them.
+// confirmStopped removes the doubt from those of the VMs that run, or were stopped, as OpenNebula lists them.
 func (r *repair) confirmStopped(ctx context.Context, doubtful []int) error {
 	if len(doubtful) == 0 {
 		return nil
@@ -38,7 +39,7 @@ func (r *repair) confirmStopped(ctx context.Context, doubtful []int) error {
 	}
 	var confirmed []int
 	for _, vm := range r.facts.VMs {
-		if slices.Contains(doubtful, vm.ID) && r.compared.RunsAsListed(vm) {
+		if slices.Contains(doubtful, vm.ID) && (r.compared.RunsAsListed(vm) || r.compared.WasStoppedAsListed(vm)) {
 			confirmed = append(confirmed, vm.ID)
 		}
 	}
@@ -53,7 +54,7 @@ func (r *repair) confirmStopped(ctx context.Context, doubtful []int) error {
 		}
 		row.Doubtful = slices.DeleteFunc(row.DoubtfulAfter(turn), func(vm int) bool { return slices.Contains(confirmed, vm) })
 		row.Turn = turn
-		command, err := opennebula.StoppedVMs.Put(s, string(r.service), row)
+		command, err := opennebula.PutStopped(s, r.service, row)
 		command.Service = r.service
 		return command, err
 	})

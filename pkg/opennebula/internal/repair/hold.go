@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
@@ -24,14 +24,16 @@ const (
 )
 
 // holdHosts disables the hosts of each front-end whose volume was rolled back or restored, as soon as the front-end
-// responds. Its database may not show where the VMs run, and its scheduler would start pending VMs a second time. conclude
-// enables the hosts again.
+// responds. Its database may not show where the VMs run, and its scheduler would try to deploy pending VMs again, and leave them
+// failed at the closed SSH gate. conclude enables the hosts again.
 func (s *Server) holdHosts(ctx context.Context) {
 	failures := map[core.ServiceName]time.Time{} // the first one of a series; zero: it is in the log
+	gates := map[core.ServiceName]gateCheck{}
 	for clock.Pause(ctx, holdEvery) == nil {
 		state := s.Cluster.State()
 		for _, spec := range state.Spec.Services {
 			service := state.Services[spec.Name]
+			gates[spec.Name] = s.checkGate(ctx, spec, service, gates[spec.Name])
 			if !service.IsTurnedBack() || service.Grant.Node != s.Node || s.repairs.heldAt(spec.Name) == service.Grant.Epoch {
 				delete(failures, spec.Name)
 				continue
@@ -45,7 +47,7 @@ func (s *Server) holdHosts(ctx context.Context) {
 				failures[spec.Name] = clock.Now(ctx)
 			case !since.IsZero() && service.Grant.Phase == core.PhaseRunning && clock.Since(ctx, since) > holdTimeout:
 				failures[spec.Name] = time.Time{}
-				s.Log.Warn("can't disable OpenNebula's hosts: it may start virtual machines a second time", "service", string(spec.Name), "err", err)
+				s.Log.Warn("can't disable OpenNebula's hosts, so its database is not compared with them yet", "service", string(spec.Name), "err", err)
 			}
 		}
 	}
@@ -84,7 +86,7 @@ func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
 	if err != nil {
 		return err
 	}
-	mark := holdMark(service.TurnedBack)
+	mark := sshgate.Mark(service.TurnedBack)
 	var failed error
 	for _, h := range hosts {
 		if held[h.ID] == mark || h.State == oned.HostDisabled || h.State == oned.HostOffline {
@@ -94,9 +96,6 @@ func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
 	}
 	return failed
 }
-
-// holdMark returns the mark of the hosts that are disabled because of a rollback or restore.
-func holdMark(turn core.TurnedBack) string { return strconv.FormatInt(int64(turn.At), 10) }
 
 // conclude finishes the comparison that follows a rollback or restore, if every running VM is on the host that OpenNebula
 // lists. OpenNebula may then start VMs again.
@@ -108,13 +107,20 @@ func (r *repair) conclude(ctx context.Context) error {
 	if !service.TurnedBack.Pending() {
 		return r.resumeLostHold(ctx, service)
 	}
-	if !service.IsTurnedBack() || !r.compared.Agrees() || !r.isHere() {
+	if !service.IsTurnedBack() || !r.isHere() {
+		return nil
+	}
+	if !r.compared.Agrees() {
+		r.reportRunning(ctx)
 		return nil
 	}
 	if r.held != service.Grant.Epoch { // I3: the scheduler may have started a VM during the inspection
 		return nil
 	}
 	if err := r.restVMs(ctx); err != nil {
+		return err
+	}
+	if err := r.server.openGate(ctx, service); err != nil {
 		return err
 	}
 	if err := r.releaseHosts(ctx); err != nil {
@@ -128,6 +134,21 @@ func (r *repair) conclude(ctx context.Context) error {
 		Reason: "every running virtual machine is on the host that OpenNebula lists: its hosts are enabled again",
 	})
 	return nil
+}
+
+// reportRunning tells OpenNebula about the VMs that it lists as powered off on the hosts that run them. The hosts' own reports
+// come only every 3 minutes, and nobody can start a VM meanwhile. They make up for a failure here.
+func (r *repair) reportRunning(ctx context.Context) {
+	for _, vm := range r.compared.ListedAsOff() {
+		api, err := r.server.Cloud(r.service)
+		if err == nil {
+			err = api.ReportRunning(ctx, vm.HostID, vm.ID, r.facts.Details[vm.ID].DeployID)
+		}
+		if err != nil {
+			r.server.Log.Warn("can't tell OpenNebula that a VM runs", "service", string(r.service), "vm", vm.ID, "err", err)
+			return
+		}
+	}
 }
 
 // restVMs keeps the scheduler from starting VMs that were waiting for a host when the volume's state was saved. They may

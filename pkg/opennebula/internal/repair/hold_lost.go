@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
@@ -34,10 +35,10 @@ func (r *repair) resumeLostHold(ctx context.Context, service core.Service) error
 		case h.State != oned.HostDisabled:
 			// An operator has changed the host. With the mark, its next drain or loss would look like a lost rollback.
 			needsRelease = true
-		case held[h.ID] == holdMark(service.TurnedBack):
+		case held[h.ID] == sshgate.Mark(service.TurnedBack):
 			needsRelease = true
 		default:
-			return r.recordLostRollback(ctx, h)
+			return r.server.recordLostRollback(ctx, r.service, "host "+core.Truncate(h.Name, access.MaxHostName)+" is disabled")
 		}
 	}
 	if needsRelease {
@@ -46,15 +47,15 @@ func (r *repair) resumeLostHold(ctx context.Context, service core.Service) error
 	return nil
 }
 
-// recordLostRollback makes the comparison pending again. I3: the database may list a VM on another host than the one that
-// runs it, so the hosts must not simply be enabled.
-func (r *repair) recordLostRollback(ctx context.Context, held oned.Host) error {
-	if err := r.server.Commit(ctx, core.TurnBack{Service: r.service, Cause: core.TurnRollback}); err != nil {
+// recordLostRollback makes the comparison pending again. symptom is what the rollback has left. I3: the database may list a
+// VM on another host than the one that runs it, so OpenNebula must not simply continue.
+func (s *Server) recordLostRollback(ctx context.Context, service core.ServiceName, symptom string) error {
+	if err := s.Commit(ctx, core.TurnBack{Service: service, Cause: core.TurnRollback}); err != nil {
 		return err
 	}
-	r.server.AddEvent(ctx, core.AddEvent{
-		EventKind: core.EventRepair, Service: r.service, Node: r.server.Node,
-		Reason: "host " + core.Truncate(held.Name, access.MaxHostName) + " is disabled because of a rollback or restore that is missing from the history: " +
+	s.AddEvent(ctx, core.AddEvent{
+		EventKind: core.EventRepair, Service: service, Node: s.Node,
+		Reason: symptom + " because of a rollback or restore that is missing from the history: " +
 			"the virtual machines have to be compared with the hosts again",
 	})
 	return nil
