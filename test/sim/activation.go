@@ -256,8 +256,11 @@ func (t parts) Carries(context.Context, string, release.Record) error {
 }
 
 // Start implements activate.Container. Its init runs at once, and LXC reports it a moment later.
-func (t parts) Start(ctx context.Context, _ worker.Plan) (init release.Process, haltSignal int, err error) {
+func (t parts) Start(ctx context.Context, plan worker.Plan) (init release.Process, haltSignal int, err error) {
 	p := processOf(ctx)
+	if cl := t.h.client; cl != nil && cl.alive && !cl.cut {
+		p.w.cloud.closeGate(cl.img, plan.Container.SSHGate)
+	}
 	if t.a.n.wrong.container.failing {
 		if p.w.chance(0.5) { // some of its processes run, and its init is not known
 			t.h.start()

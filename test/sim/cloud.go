@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -19,11 +18,13 @@ import (
 //	cloud_lifecycle.go   the states of a VM
 //	cloud_drivers.go     the drivers, and their SSH connections
 //	cloud_deployments.go the starts that have reached their host
+//	cloud_gate.go        what keeps the drivers from the hosts after a rollback
 //	cloud_libvirt.go     the shutdown of a VM
 //	cloud_monitoring.go  the monitoring agents of the hosts
 //	cloud_client.go      the API for the restart; xmlrpc.go has it for everything else
 //	guests.go            what really runs, and what a daemon can learn about that
 //	guest_users.go       what users do with VMs
+//	guest_busy_users.go  users who believe the database
 //	guest_crashes.go     VMs that end on a healthy host
 //	guest_operator.go    what an operator repairs by hand
 //	guest_checks.go      the guarantees
@@ -96,7 +97,7 @@ func newCloud(w *World) *cloud {
 		}
 		for range w.shape.Guests {
 			g := &guest{id: len(c.vms), guestHabits: habitsOf(w.shape, len(c.vms))}
-			disk := fmt.Sprint("disk", g.id)
+			disk := imageName(g.id)
 			g.d.Needs.Memory = guestMemory
 			if w.shape.Seed != 0 && g.id%4 == 3 {
 				g.d.Needs.Priority = -1 // it is shut down on battery
@@ -106,6 +107,9 @@ func newCloud(w *World) *cloud {
 			c.vms = append(c.vms, g)
 			c.put(g, n)
 		}
+	}
+	for spare := range spareDisks {
+		c.disks[imageName(len(c.vms)+spare)] = &guestDisk{}
 	}
 	for _, n := range w.hosts {
 		c.sendHeartbeats(n)
@@ -226,6 +230,9 @@ func (c *cloud) restore(db *database) {
 			g.lock = g.d.Lock
 		}
 		g.byHand = afterRollback
+		for _, p := range g.copies {
+			p.predatesRollback = true
+		}
 	}
 }
 

@@ -48,6 +48,8 @@ func (c *cloud) enqueue(g *guest, h *cloudHost, job driverJob) {
 	front, turn := c.front(), g.turn
 	c.queued = append(c.queued, func() {
 		switch {
+		case c.front() == front && c.isGateClosed():
+			c.refuseLogin(g, turn, job)
 		case c.front() == front:
 			c.runDriver(g, turn, h, job)
 		case g.turn == turn:

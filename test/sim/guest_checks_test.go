@@ -70,7 +70,7 @@ func TestNoticesTwoWritersOfADisk(t *testing.T) {
 		t.Fatalf("a rollback turns back the database and not the VMs, but %s", w.cloud.standing(deleted))
 	}
 	moveByForce(t, w, deleted)
-	wantBroken(t, w, "I6: vm4 opens disk4 for writing, and vm3 has it open")
+	wantBroken(t, w, "I6: vm4 opens one/one-4 for writing, and vm3 has it open")
 	wantBroken(t, w, "its user has deleted it")
 }
 

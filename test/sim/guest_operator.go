@@ -133,12 +133,15 @@ func (c *cloud) mendHost(h *cloudHost) {
 	}
 }
 
-// mendGuest shuts down the copies that the database does not know, and then starts the VM or deletes it again.
+// mendGuest shuts down the copies that the database does not know, or whose disks delay the comparison, and then starts the VM or deletes it again.
 func (c *cloud) mendGuest(state *core.State, g *guest) {
 	h := c.hostOf(g)
+	isUnlisted := func(disk string) bool { return !slices.Contains(g.d.Needs.Images, disk) }
+	own := g.copyOn(h.n)
+	delaysComparison := state.Services[service(0)].IsTurnedBack() && own != nil && slices.ContainsFunc(own.disks, isUnlisted)
 	for _, other := range c.hosts {
 		other.dropDeployments(g)
-		if (other != h || g.d.State == oned.StateDone) && g.runsOn(other.n) {
+		if (other != h || g.d.State == oned.StateDone || delaysComparison) && g.runsOn(other.n) {
 			c.w.say("an operator shuts %s down on %s", g.name(), other.n.name)
 			c.endCopy(g, other.n)
 		}

@@ -19,6 +19,7 @@ var guestCommands = []command{
 	{name: "vm-terminates", begin: ofGuest(guestTerminates)},
 	{name: "vm-gives-disks", begin: ofGuest(guestGivesDisks)},
 	{name: "vm-broken", begin: ofGuest(guestBroken)},
+	{name: "users-act", begin: usersAct},
 	{name: "vm-network-missing", begin: networkMissing},
 	{name: "starts-stall", begin: startsStall},
 	{name: "libvirt-hangs", begin: libvirtHangs},
@@ -44,7 +45,7 @@ func ofGuest(do func(c *cloud, g *guest, a Act) (repair func())) func(*World, *n
 
 // guestRestarts is a user who powers a VM off and starts it.
 func guestRestarts(c *cloud, g *guest, _ Act) func() {
-	return c.w.affect(g.permits(oned.LockManage) == nil, func() {
+	return c.w.affect(g.permits(oned.LockManage) == nil && !c.isGateClosed(), func() {
 		c.endCopy(g, c.hostOf(g).n)
 		g.rest(oned.StatePoweroff)
 		c.resume(g, slowOperation)
@@ -110,7 +111,7 @@ func (c *cloud) remove(g *guest) {
 // guestGivesDisks is a user who detaches the disks of a VM that runs, and attaches them to another one.
 func guestGivesDisks(c *cloud, g *guest, _ Act) func() {
 	heir, disks := c.heirOf(g), g.d.Needs.Images
-	return c.w.affect(heir != nil && len(disks) > 0, func() {
+	return c.w.affect(heir != nil && len(disks) > 0 && !c.isGateClosed(), func() {
 		c.closeDisks(g.copyOn(c.hostOf(g).n))
 		g.setDisks(nil)
 		c.attach(heir, disks)

@@ -63,6 +63,8 @@ type guestCopy struct {
 	disowned   bool
 	isAsked    bool // its guest has got a shutdown request
 	tpmIsSaved bool // by OpenNebula's driver
+	// predatesRollback means that it ran when the database was turned back.
+	predatesRollback bool
 
 	watchedAt   time.Duration // when it last renewed its watches
 	wasFenced   bool          // it has existed during a storage fence of its machine
@@ -348,14 +350,16 @@ func (c *cloud) askLibvirt(ctx context.Context, n *node) (libvirt.Domains, error
 	return all, nil
 }
 
-// runInFrontEnd runs the commands that keepone runs in the container: it logs in to a host, or kills the logins to
-// one. Any other command succeeds without output, so no driver fails.
+// runInFrontEnd runs the commands that keepone runs in the container: it opens the SSH gate, logs in to a host, or kills the
+// logins to one. Any other command succeeds without output, so no driver fails.
 func (d *daemon) runInFrontEnd(ctx context.Context, _ core.ServiceName, _ oned.User, argv []string, _ io.Reader) (int, string, error) {
 	w, last := d.n.w, len(argv)-1
 	switch {
 	case w.cloud == nil:
 	case !d.n.here[0].running:
 		return -1, "", errors.New("the container does not run")
+	case isOpenCommand(argv):
+		return w.cloud.openGate(d.n, argv[last]), "", nil
 	case argv[0] == "runuser":
 		code, output := w.cloud.runOverSSH(ctx, w.names[core.NodeName(argv[last-1])], argv[last])
 		return code, output, nil

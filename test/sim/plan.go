@@ -80,6 +80,7 @@ func Draw(seed uint64) Plan {
 			p.Episodes = append(p.Episodes, drawCrash(rng, shape))
 		}
 		p.Episodes = append(p.Episodes, drawPrediction(rng, shape)) // for VMs that may be near their limit of restarts
+		drawUsers(seed, p.Episodes)
 	}
 	return p
 }

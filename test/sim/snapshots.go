@@ -17,6 +17,7 @@ type content struct {
 	objects [objects]object
 	fs      uint64 // size of its file system
 	spoilt  bool   // by a failed upgrade: the service does not answer after its next start
+	gate    string // the mark of the SSH gate; empty: it is open
 }
 
 // snap is a snapshot of an image.
@@ -181,6 +182,7 @@ func (v openImage) Restore(ctx context.Context, to pkgceph.Snapshot, done uint64
 		}
 	}
 	img.fs, img.spoilt = from.fs, from.spoilt
+	img.gate = from.gate
 	if img == w.ceph.images[0] {
 		w.cloud.restore(from.database)
 	}

@@ -70,7 +70,7 @@ func TestStorageFenceRestartsWithin20Seconds(t *testing.T) {
 
 func TestStorageFenceIsRefused(t *testing.T) {
 	for name, c := range map[string]struct{ script, cause string }{
-		"a VM keeps writing": {"at 10s reaches-only-ceph n3", "its Ceph client of disk4 responds"},
+		"a VM keeps writing": {"at 10s reaches-only-ceph n3", "its Ceph client of one/one-4 responds"},
 		"a login succeeds":   {"at 10s bmc-dead n3\nat 10s isolate n3", "the front-end can log in there"},
 		"no permission":      {"at 9s unblock-refused\nat 10s pull-plug n3", "keepone ceph setup"},
 		"disabled":           {"no-storage-fence\nat 10s pull-plug n3", "storage_fence is false"},
