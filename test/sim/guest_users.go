@@ -25,6 +25,12 @@ var guestCommands = []command{
 	{name: "libvirt-hangs", begin: libvirtHangs},
 	{name: "drivers-mute", begin: driversMute},
 	{name: "ask-reconcile", begin: operates(opennebula.MethodReconcile, opennebula.Reconcile{Service: service(0), Apply: true})},
+	{name: "ask-checked", begin: askChecked},
+}
+
+// askChecked is an operator who lets the comparison after a rollback accept the VMs of a host.
+func askChecked(w *World, n *node, a Act) func() {
+	return operates(opennebula.MethodReconcile, opennebula.Reconcile{Service: service(0), Checked: []string{string(n.name)}})(w, n, a)
 }
 
 // ofGuest returns a command for the first VM that runs well on a machine.
