@@ -61,7 +61,8 @@ func (s *Server) prepareBackups(ctx context.Context, _ requests.Caller, request 
 // prepareDirectory creates, encrypts or only opens a directory, as the job says, and stores its key in the cluster. The
 // job's place has a key only if the operator has supplied it.
 func (s *Server) prepareDirectory(ctx context.Context, job BackupJob, say func(string)) (Prepared, error) {
-	state, path, supplied := s.Cluster.State(), job.Place.To, job.Place.Key
+	state := s.Cluster.State()
+	path, supplied := job.Place.To, job.Place.Key
 	if state.Level < core.LevelSafeDefaults {
 		if job.Encrypt || supplied != "" {
 			return Prepared{}, api.Refuse("older versions can't read encrypted backups: run `keepone upgrade finalize` first")

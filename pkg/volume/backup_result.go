@@ -44,7 +44,7 @@ func (r backupResult) command(s *core.State, service core.ServiceName) (core.Com
 	last, reason := row.Value, ""
 	switch {
 	case r.Failure != "":
-		r.Time, r.To, r.Plain = last.Time, last.To, last.Plain
+		r = backupResult{Time: last.Time, To: last.To, Plain: last.Plain, Failure: r.Failure}
 		if last.Failure == "" {
 			reason = core.BackupFailed + r.Failure
 		}

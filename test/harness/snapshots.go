@@ -30,13 +30,21 @@ type snapshots struct {
 
 func (c *Cluster) BackUp(ctx context.Context, n *lab.Node, want string, args ...string) error {
 	if slices.Contains(args, "--init") && !c.BeginsWithOlderPrograms() {
-		args = append(args, "--key-file", BackupFolder+".key")
+		args = append(args, "--key-file", backupKeyFile)
 	}
 	out, err := c.Keepone(ctx, n, append([]string{"volume", "backup", Service, "--to", BackupFolder}, args...)...)
 	if err != nil {
 		return err
 	}
 	return Contains("the backup", out, []string{want, "It was read back"})
+}
+
+// backupKeyFile has the key of BackupFolder.
+const backupKeyFile = BackupFolder + ".key"
+
+// EncryptBackups converts the plain BackupFolder. It waits for a backup that still has the lock.
+func (c *Cluster) EncryptBackups(ctx context.Context, n *lab.Node) error {
+	return c.AwaitSaid(ctx, FormLimit, n, []string{"volume", "backup", "encrypt", "--to", BackupFolder, "--key-file", backupKeyFile}, "are encrypted")
 }
 
 // ScheduleBackups adds a schedule to the cluster document, and prepares a plain directory for it, as an earlier release has.

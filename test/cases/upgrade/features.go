@@ -118,8 +118,6 @@ func (u *upgrade) backupsWork(ctx context.Context, n *lab.Node) error {
 		return u.Says(ctx, n, []string{"drill", "restore", harness.Service, "--from", harness.BackupFolder})
 	}
 	backUp := func() error { return u.BackUp(ctx, n, changesOnly) }
-	encrypt := func() error {
-		return u.Says(ctx, n, []string{"volume", "backup", "encrypt", "--to", harness.BackupFolder, "--key-file", harness.BackupFolder + ".key"})
-	}
+	encrypt := func() error { return u.EncryptBackups(ctx, n) }
 	return harness.InTurn(drill, backUp, encrypt, backUp, drill)
 }

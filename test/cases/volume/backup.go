@@ -45,6 +45,9 @@ func backupSchedule(ctx context.Context, c *harness.Cluster) error {
 	if harness.AwaitLogged(ctx, time.Second, c.Named(s.Leader), lab.Daemon, "scheduled backup finished", "node="+holder.Name+" ") == nil {
 		return errors.New("the holder made the backup")
 	}
+	if err := c.EncryptBackups(ctx, holder); err != nil {
+		return err
+	}
 	if _, err := c.Keepone(ctx, holder, "drill", "restore", harness.Service); err != nil { // from the place in the document
 		return err
 	}

@@ -97,6 +97,7 @@ func lostHostOnThePage(ctx context.Context, n cloudNight) error {
 	return harness.InTurn(
 		n.plant.ConfigureUPS(""), n.runs(ctx, n.holder, "volume", "snapshot", harness.Service, "--name", "before-upgrade"),
 		n.Awaits(harness.FormLimit, browser.Has(".copies", "full")+" && "+browser.Has("#overview", "on mains")),
+		func() error { return n.EncryptBackups(ctx, n.holder) },
 		n.Sees(`document.body.innerText.includes("before-upgrade") && `+browser.Has("#overview a.out", "Open OpenNebula")),
 		n.Sees(browser.Has(tile+" .forecast.good", "2 VMs would restart elsewhere")), n.Sees(browser.Has(tileOf(n.holder), "Front-end")),
 		n.Sees(`!document.querySelector("#timeline .now, .cards .now")`), // a good installation has no red entry
