@@ -60,7 +60,7 @@ func fenceListCommand(c *console.Console) *cobra.Command {
 func fenceShowCommand(c *console.Console) *cobra.Command {
 	return screenCommand(c, &cobra.Command{
 		Use:   "show ID",
-		Short: "Show the attempts and proofs of a fence, and what is missing",
+		Short: "Show a fence's attempts and proofs, and what is missing",
 		Long: "Use it to find out why a failover is waiting. The proofs are evaluated against the current cluster document. `keepone " +
 			"fence list` lists the IDs.",
 		Args:              cobra.ExactArgs(1),

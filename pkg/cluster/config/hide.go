@@ -60,8 +60,9 @@ func hideScriptArguments(line string) string {
 func (t *table) arguments(found []secret) []secret {
 	for _, key := range t.keys {
 		entry := t.entries[key]
-		if v := entry.value; v != nil && v.kind == unstable.String && isScriptOption(key) && !isSecretOption(key, v.text) {
-			found = append(found, secret{v, key})
+		isString := entry.value != nil && entry.value.kind == unstable.String
+		if isString && isScriptOption(key) && !isSecretOption(key, entry.value.text) {
+			found = append(found, secret{entry.value, key})
 		}
 		if key != commandKey {
 			found = entry.arguments(found)
