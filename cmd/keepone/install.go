@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/cmd/internal/leave"
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
@@ -28,6 +30,9 @@ func initCommand(c *console.Console) *cobra.Command {
 			"cluster document for the first start of keeponed. That needs no network. Passwords in the file may be plain text: " +
 			"keepone seals them, also in the file itself.",
 		Example: "keepone init\nkeepone init --answers answers.toml\nkeepone init --name n1 --config cluster.toml",
+	}
+	o.PrepareBackups = func(ctx context.Context, service core.ServiceName, place core.BackupPlace, keyFile string) error {
+		return prepareDestination(ctx, c, service, place, keyFile)
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return install.Init(cmd.Context(), c, o) }
 	nodeFlags(cmd, &o.Node)

@@ -22,6 +22,8 @@ type InitOptions struct {
 	Document string // file with the cluster document
 	Cluster  string // name of a cluster of this node only, without Document
 	Answers  string // file with the answers, without Document and Cluster
+
+	PrepareBackups PrepareBackups
 }
 
 // Init creates a cluster with this node as its first member. From answers it also prepares the
@@ -32,7 +34,7 @@ func Init(ctx context.Context, c *console.Console, o InitOptions) error {
 		if _, _, err := o.Node.load(c.NodeFile, true); err != nil && isFile(c.NodeFile) { // the node file has another name or other links
 			return err
 		}
-		return initFromAnswers(ctx, c, o.Answers, o.Node)
+		return initFromAnswers(ctx, c, o)
 	}
 	if o.Answers != "" {
 		return console.WrongUsage(errors.New("--answers can't be used with --config or --cluster"))

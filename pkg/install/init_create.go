@@ -40,6 +40,7 @@ func (f *firstNode) showSummary() {
 			mapper = "krbd or librbd"
 		}
 		line("", cmp.Or(s.Volume.LUN, fmt.Sprintf("image %s/%s, mapped with %s", s.Volume.Pool, s.Volume.Image, mapper)))
+		line("", "backups: "+backupAnswer(s.Backup))
 	} else {
 		line("no service", "you add it later")
 	}

@@ -33,18 +33,21 @@ type firstNode struct {
 	plan       plan
 	ceph       cephPlan
 	startUnits func(context.Context, *console.Console) (started bool, err error)
+
+	prepareBackups PrepareBackups
+	hasDestination bool // it is prepared
 }
 
 // initKeys are the answers that an answers file of init may have.
 func initKeys() []string { return slices.Concat([]string{"cluster"}, machine.Keys, serviceKeys) }
 
 // initFromAnswers is `keepone init` without a document.
-func initFromAnswers(ctx context.Context, c *console.Console, file string, options NodeOptions) error {
+func initFromAnswers(ctx context.Context, c *console.Console, o InitOptions) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("%w: run keepone init as root", console.ErrRefused)
 	}
-	f := &firstNode{c: c, startUnits: startFirst}
-	if err := f.prepare(file, options); err != nil {
+	f := &firstNode{c: c, startUnits: startFirst, prepareBackups: o.PrepareBackups}
+	if err := f.prepare(o.Answers, o.Node); err != nil {
 		return err
 	}
 	if err := findPrograms(); err != nil {

@@ -23,15 +23,9 @@ type plan struct {
 	service *core.ServiceSpec // nil: none yet
 }
 
-// newProbe returns the probe of a new front-end. Without a password it only warns: OpenNebula may
-// still have to be installed in the container, which must not be restarted meanwhile.
-func newProbe(password string) core.ProbeSpec {
-	const port = 2633 // of oned
-	if password == "" {
-		return core.ProbeSpec{Kind: "tcp", Port: port, Action: core.ActionWarn}
-	}
-	return core.ProbeSpec{Kind: "opennebula", Port: port, User: "oneadmin", Password: password}
-}
+// firstProbe is the probe of a new front-end. It only warns: OpenNebula may still have to be installed in the container,
+// which must not be restarted meanwhile. keeponed replaces it when OpenNebula first responds.
+var firstProbe = core.ProbeSpec{Kind: "tcp", Port: core.OpenNebulaPort, Action: core.ActionWarn}
 
 // The note about passwords in the document. Until the cluster has keys, its passwords can't be
 // sealed.
@@ -62,12 +56,8 @@ func (p plan) document(sources map[string]string) string {
 	b.WriteString(commented(config.ServiceSection(*p.service), map[string]string{
 		"name": sources["service"], "pool": sources["ceph-pool"], "image": sources["image"], "mapper": sources["mapper"], "thin": sources["thin"],
 		"bridge": sources["bridge"], "vlan": sources["vlan"], "addresses": sources["address"], "gateway": sources["gateway"],
-		"action": "a failure is only reported",
+		"action": "until OpenNebula responds: keepone then replaces this probe", "to": sources["backup"],
 	}))
-	if p.service.Probes[0].Kind == "tcp" {
-		b.WriteString("# Once OpenNebula is installed, replace the probe. keepone then restarts a front-end that hangs:\n" +
-			"#   kind = \"opennebula\"\n#   user = \"oneadmin\"\n#   password = \"its password\"\n")
-	}
 	return b.String()
 }
 
@@ -120,7 +110,7 @@ func (p plan) answers() map[string]string {
 		if s.Network.Gateway.IsValid() {
 			all["gateway"] = s.Network.Gateway.String()
 		}
-		all["oneadmin-password"] = s.Probes[0].Password
+		all["backup"] = backupAnswer(s.Backup)
 	}
 	for key, answer := range all {
 		if answer == "" || strings.HasPrefix(answer, config.SealedPrefix) { // only the cluster that sealed it can use it

@@ -30,7 +30,8 @@ const (
 // serviceKeys are the answers that describeService may need.
 var serviceKeys = []string{
 	"service", "lun", "thin", "image", "mapper", "bridge", "create-bridge", "bridge-port", "vlan",
-	"address", "address-taken", "gateway", "oneadmin-password",
+	"address", "address-taken", "gateway", "backup", "backup-key-file",
+	"oneadmin-password", // it has no effect, because keepone reads the login from the container
 	"ceph-monitors", "ceph-admin-key", "ceph-pool", "ceph-create-pool", "ceph-user",
 }
 
@@ -54,10 +55,8 @@ func (f *firstNode) describeService(ctx context.Context) (*core.ServiceSpec, err
 	if service.Network, err = f.describeNetwork(ctx); err != nil {
 		return nil, err
 	}
-	password, err := f.a.Password(ctx, dialogue.Question{
-		Key: "oneadmin-password", Text: "Password of OpenNebula's oneadmin, or Enter if it is not installed yet", Check: checkPassword,
-	})
-	service.Probes = []core.ProbeSpec{newProbe(password)}
+	service.Probes = []core.ProbeSpec{firstProbe}
+	service.Backup, err = f.askForBackups(ctx, service.Volume)
 	return service, err
 }
 
@@ -107,13 +106,6 @@ func checkServiceName(name string) error {
 		return fmt.Errorf("%s is not a valid name: use at most %d lower-case letters and digits", name, most)
 	}
 	return checkName(name)
-}
-
-func checkPassword(password string) error {
-	if strings.HasPrefix(password, config.SealedPrefix) {
-		return fmt.Errorf("a password must not begin with %s", config.SealedPrefix)
-	}
-	return nil
 }
 
 // mapperQuestion proposes that each node chooses its client, because the other nodes may have other kernels, and the

@@ -61,6 +61,7 @@ func (f *firstNode) start(ctx context.Context) error {
 	invitation, complete := "", false
 	if started {
 		f.c.Printf("\nDone: the cluster is created, and keepone runs on this node.\n")
+		f.hasDestination = f.prepareDestination(ctx)
 		showProblems(ctx, f.c, !f.ceph.later)
 		if f.a.Asks {
 			if complete, err = f.addOthers(ctx); err != nil {
@@ -165,6 +166,12 @@ func (f *firstNode) nextSteps(complete bool, invitation string) {
 			"       keepone config apply cluster.toml\n" +
 			"     /usr/share/doc/keepone/examples/cluster.toml contains an example.\n")
 		return
+	}
+	switch place := f.plan.service.Backup.Place; {
+	case place.To != "" && !f.hasDestination:
+		step("Prepare the destination of the backups:\n       keepone volume backup %s --init\n", f.plan.service.Name)
+	case place.IsDirectory():
+		step("Mount %s on the other nodes too, so that the backups continue without this one.\n", place)
 	}
 	if f.plan.service.Volume.LUN != "" {
 		step("Create the front-end, with at most four fifths of the LUN if it is thin:\n       keepone volume create %s --size 40G\n", f.plan.service.Name)

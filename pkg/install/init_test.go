@@ -36,7 +36,7 @@ func eveningPlan() plan {
 			Network: core.NetworkSpec{
 				Bridge: "br0", Addresses: []netip.Prefix{netip.MustParsePrefix("10.3.0.50/24")}, Gateway: netip.MustParseAddr("10.3.0.254"),
 			},
-			Probes: []core.ProbeSpec{newProbe("")},
+			Probes: []core.ProbeSpec{firstProbe},
 		},
 	}
 }
@@ -71,11 +71,7 @@ gateway = "10.3.0.254"
 [[service.probe]]
 kind = "tcp"
 port = 2633
-action = "warn"                    # a failure is only reported
-# Once OpenNebula is installed, replace the probe. keepone then restarts a front-end that hangs:
-#   kind = "opennebula"
-#   user = "oneadmin"
-#   password = "its password"
+action = "warn"                    # until OpenNebula responds: keepone then replaces this probe
 `
 
 func TestDocumentOfAnswers(t *testing.T) {
@@ -96,7 +92,7 @@ func TestEarlierAnswers(t *testing.T) {
 	}
 	alone, withPassword := eveningPlan(), eveningPlan()
 	alone.service, alone.node.BMC = nil, nil
-	withPassword.service.Probes = []core.ProbeSpec{newProbe("secret")}
+	withPassword.service.Backup.Place.To = "/mnt/nas"
 	withPassword.node.BMC.Password = "sealed:AAAA"
 	for name, c := range map[string]struct {
 		text string
@@ -105,12 +101,13 @@ func TestEarlierAnswers(t *testing.T) {
 		"a service": {eveningPlan().document(nil), map[string]string{
 			"cluster": "evening", "name": "n1", "links": "10.3.0.1, 10.4.0.1", "bmc-address": "10.4.0.101", "bmc-user": "keepone", "bmc-password": `a "b"`,
 			"service": "one", "ceph-pool": "vms", "image": "one", "mapper": "krbd", "bridge": "br0", "address": "10.3.0.50/24", "gateway": "10.3.0.254",
+			"backup": "later",
 		}},
 		"no service": {alone.document(nil), map[string]string{"cluster": "evening", "name": "n1", "links": "10.3.0.1, 10.4.0.1", "service": "none"}},
 		"passwords": {withPassword.document(nil), map[string]string{
 			"cluster": "evening", "name": "n1", "links": "10.3.0.1, 10.4.0.1", "bmc-address": "10.4.0.101", "bmc-user": "keepone",
 			"service": "one", "ceph-pool": "vms", "image": "one", "mapper": "krbd", "bridge": "br0", "address": "10.3.0.50/24", "gateway": "10.3.0.254",
-			"oneadmin-password": "secret",
+			"backup": "/mnt/nas",
 		}},
 		"another setting":  {eveningPlan().document(nil) + "interval = \"5s\"\n", nil},
 		"two nodes":        {eveningPlan().document(nil) + "[[node]]\nname = \"n2\"\nlinks = [\"10.3.0.2\", \"10.4.0.2\"]\n", nil},

@@ -167,5 +167,13 @@ func ServiceSection(s core.ServiceSpec) string {
 		w.text("action", probe.Action)
 	}
 	w.shares(s.Shares)
+	switch {
+	case s.Backup.Declined:
+		w.line("[service.backup]")
+		w.text("to", NoBackups)
+	case s.Backup.Place.To != "":
+		w.line("[service.backup]")
+		w.text("to", s.Backup.Place.To)
+	}
 	return w.b.String()
 }
