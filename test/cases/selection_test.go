@@ -38,6 +38,7 @@ var inCI = []selected{
 	{"volume/rollback", "rollback to a snapshot"},
 	{"volume/backup", "backup and restore"},
 	{"opennebula/hosts", "fencing of OpenNebula's hosts"},
+	{"guests/rollback-resume", "nobody starts a second copy of a virtual machine after a rollback"},
 	{"guests/placement", "restart of the virtual machines of a lost host"},
 	{"pcmk/operator-one", "Pacemaker: the operator's commands"},
 	{"first-evening/init", "install: the dialogue of keepone init"},
