@@ -117,6 +117,13 @@ func (d *departure) move(ctx context.Context, before op.Snapshot) error {
 		"there without keepone: neither it nor the VMs are restarted after a failure.", d.Service, d.dir, before.Facts.Self)); err != nil {
 		return err
 	}
+	before, err := d.c.Snapshot(ctx) // the operator may have taken long to confirm
+	if err != nil {
+		return err
+	}
+	if err := d.check(before); err != nil {
+		return fmt.Errorf("%w: %w", console.ErrRefused, err)
+	}
 	wasRunning := before.State.Services[d.Service].Grant != nil
 	if wasRunning && d.removesHooks(&before.State) {
 		if err := d.removeHooks(ctx); err != nil {
@@ -179,7 +186,7 @@ func (d *departure) stop(ctx context.Context, c *console.Console) (core.Epoch, e
 	case service.Grant != nil:
 		return 0, fmt.Errorf("%s has not stopped on %s", d.Service, service.Grant.Node)
 	}
-	return service.Epoch, nil
+	return service.Epoch, checkDatabase(&snapshot.State, d.Service) // another operator may have rolled the volume back
 }
 
 // retire marks the volume. It fails if the service has run since the epoch of the copy, also just before the mark.
