@@ -123,8 +123,8 @@ func (p *Plan) database(f Front, service core.ServiceSpec) {
 		}
 		return
 	}
-	p.note("Risk: the database stays on %s, and the front-end fails when that machine does. The protection of the volume does not extend to it: only stopping or "+
-		"fencing a node keeps an old front-end from writing there. Snapshots, rollbacks and backups of the volume omit the database, and a rehearsal can't reach it. "+
+	p.note("Risk: the database stays on %s, and the front-end fails when that machine does. keepone can't cut a node off from it, so a failover "+
+		"needs a BMC or a watchdog. Snapshots, rollbacks and backups of the volume omit the database, and a rehearsal can't reach it. "+
 		"--undo keeps all changes to it.", at)
 	if f.hasNoCluster {
 		return

@@ -52,7 +52,7 @@ func (p *Plan) refuseDatabaseServer(f Front) {
 	}
 	// With the name localhost, the client of MySQL uses a socket, and ignores the port.
 	usesSocket := f.Database.Backend == "mysql" && (f.Database.Server == "" || f.Database.Server == "localhost")
-	listener := f.listeners[f.databasePort()]
+	listener := f.serviceOnPort(f.databasePort())
 	const wayOut = "If the database is on other machines, set SERVER in the section DB of " + onedConfPath +
 		" to an address of theirs, and restart OpenNebula. Otherwise run its server from the distribution's package"
 	switch {
@@ -60,7 +60,7 @@ func (p *Plan) refuseDatabaseServer(f Front) {
 		p.refuse("oned on %s reaches its database through %s, which would not move into the container. %s", f.Host, listener, wayOut)
 	case !slices.ContainsFunc(f.Units, b.units.MatchString):
 		p.refuse("oned on %s uses %s on that machine, but no unit of such a server is active there. %s", f.Host, b.name, wayOut)
-	case f.Database.Backend == "mysql" && b.units.MatchString(f.listeners[galeraPort]):
+	case f.Database.Backend == "mysql" && b.units.MatchString(f.serviceOnPort(galeraPort)):
 		p.refuse("the database on %s is a member of a Galera cluster, which its copy would join from the container. Either make it a single server, "+
 			"or set SERVER in the section DB of %s to another member and stop this one", f.Host, onedConfPath)
 	}

@@ -44,11 +44,19 @@ type Front struct {
 	// unlistedName is the machine's name if /etc/hosts lacks it, and the machine queries a local name server.
 	unlistedName string
 
-	loginHome        string         // of the user who has logged in
-	location         string         // DATASTORE_LOCATION of oned.conf, or empty
-	databasePortText string         // as in oned.conf
-	listeners        map[int]string // the unit that listens on a TCP port, where that is known
-	onedUnits        []string       // the units and scopes in which a process of oned runs
+	loginHome        string   // of the user who has logged in
+	location         string   // DATASTORE_LOCATION of oned.conf, or empty
+	databasePortText string   // as in oned.conf
+	onedUnits        []string // the units and scopes in which a process of oned runs
+
+	listeners    []listener
+	connections  []connection
+	monitors     []netip.Addr            // of Ceph, according to /etc/ceph
+	hosts        map[string][]netip.Addr // of OpenNebula, by name
+	hostsFailure error                   // why hosts is unknown although oned responds
+
+	jobFiles      []string          // of cron, anacron, at and the timers of users, without housekeeping
+	timerServices map[string]string // the unit that each active timer starts
 
 	unitFiles map[string]string // state of each installed unit, such as "disabled"
 	inZone    bool              // oned reports that it is a server of a zone
@@ -159,12 +167,14 @@ func parseFront(text string) (Front, error) {
 	f.Sharing = parseSharing(s)
 	f.loginHome = cmp.Or(s.first("home"), "/root")
 	f.onedUnits = s["oned units"]
-	f.listeners = map[int]string{}
-	for _, line := range s["listeners"] {
-		address, unit, _ := strings.Cut(line, " ")
-		if ports := parsePorts([]string{address}); len(ports) == 1 && unit != "init.scope" { // systemd listens for a socket unit
-			f.listeners[ports[0]] = unit
-		}
+	f.listeners = parseListeners(s)
+	f.connections = parseConnections(s["connections"])
+	f.monitors = parseMonitors(s["ceph monitors"])
+	f.jobFiles = s["jobs"]
+	f.timerServices = map[string]string{}
+	for _, line := range s["timers"] {
+		timer, service, _ := strings.Cut(line, " ")
+		f.timerServices[timer] = service
 	}
 	conf := strings.Join(s["oned"], "\n")
 	f.Database, f.ServerID = parseOned(conf)

@@ -15,7 +15,7 @@ echo "== init"
 cat /proc/1/comm
 systemctl --version | head -n 1
 echo "== missing"
-for tool in rsync flock ip xargs awk sync; do command -v "$tool" >/dev/null || echo "$tool"; done
+for tool in rsync flock ip ss xargs awk sync; do command -v "$tool" >/dev/null || echo "$tool"; done
 echo "== rsync"
 rsync --version | head -n 1
 echo "== ssh"
@@ -58,11 +58,26 @@ echo "== ports"
 ss -H -l -t -n 2>/dev/null | awk '{ print $4 }'
 # The innermost service or scope of a process. In a container with cgroup v1 the path may begin with units of its host.
 unit_of() { grep -E '^0::|name=systemd' "/proc/$1/cgroup" 2>/dev/null | grep -oE '[^/]+\.(service|scope)' | tail -n 1; }
+listeners() { # -t or -u
+	ss -H -l "$1" -n -p 2>/dev/null | while read -r _ _ _ address _ users; do
+		pid=${users#*pid=}
+		if [ "$pid" = "$users" ]; then echo "$address"; else echo "$address $(unit_of "${pid%%,*}")"; fi
+	done
+}
 echo "== listeners"
-ss -H -l -t -n -p 2>/dev/null | while read -r _ _ _ address _ users; do
-	pid=${users#*pid=}
-	[ "$pid" = "$users" ] || echo "$address $(unit_of "${pid%%,*}")"
-done
+listeners -t
+echo "== udp listeners"
+listeners -u
+echo "== socket units"
+systemctl list-sockets --no-legend --full | awk '{ print $1, $2 }'
+echo "== connections"
+ss -H -t -n state established 2>/dev/null | awk '{ print $3, $4 }'
+echo "== ceph monitors"
+cat /etc/ceph/*.conf 2>/dev/null | grep -iE '^[[:space:]]*mon[ _-](host|addr)[[:space:]]*='
+echo "== timers"
+systemctl list-timers --no-legend --full | awk '{ print $(NF - 1), $NF }'
+echo "== jobs"
+site_jobs ""
 echo "== oned units"
 for comm in $(grep -lx oned /proc/[0-9]*/comm 2>/dev/null); do unit_of "$(basename "${comm%/comm}")"; done | sort -u
 echo "== oned"

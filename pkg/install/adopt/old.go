@@ -19,11 +19,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
 )
 
-//go:embed inspect.sh
-var inspectScript string
+var (
+	//go:embed jobs.sh
+	jobsScript string
+	//go:embed inspect.sh
+	inspectCommands string
+	//go:embed old.sh
+	oldCommands string
 
-//go:embed old.sh
-var oldScript string
+	inspectScript = jobsScript + inspectCommands
+	oldScript     = jobsScript + oldCommands
+)
 
 // oldPath is where old.sh is on the old machine.
 const oldPath = "/etc/keepone-adopt/old.sh"
@@ -72,6 +78,9 @@ func (m Machine) Inspect(ctx context.Context) (Front, error) {
 		return f, nil
 	}
 	f.Version, f.inZone = m.version(ctx)
+	if f.Version != "" {
+		f.hosts, f.hostsFailure = m.resolveHosts(ctx)
+	}
 	if f.namesDatabaseHost() {
 		f.probe, err = m.probeDatabase(ctx, f)
 	}

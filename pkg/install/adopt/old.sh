@@ -1,4 +1,3 @@
-#!/bin/sh
 # The part of `keepone adopt` on the machine with the old front-end. It stops the front-end for the
 # last copy, starts it again if keepone stays silent or this machine reboots, and keeps it off once
 # it has moved. `sh old.sh undo` starts it again by hand: first make sure that keepone's is stopped.
@@ -34,6 +33,14 @@ write() {
 	sync "$(dirname "$1")"
 }
 
+# copy copies a file or link with its owner and mode. The copy is on disk afterwards.
+copy() {
+	mkdir -p "${2%/*}"
+	cp -a --remove-destination "$1" "$2"
+	[ -L "$2" ] || sync "$2"
+	sync "${2%/*}"
+}
+
 boot() { cat /proc/sys/kernel/random/boot_id; }
 in_zone() { [ -e "$dir/floating" ]; }
 moved() { [ -e "$dir/moved" ]; }
@@ -67,6 +74,13 @@ active() {
 	done <"$1"
 }
 
+# without_jobs omits the units that are running a job. An undo must not wait for them, and their timers start them again.
+without_jobs() {
+	while read -r unit; do
+		[ "$(systemctl show -p ActiveState -p Type "$unit" | sort | xargs)" = "ActiveState=activating Type=oneshot" ] || say "$unit"
+	done
+}
+
 # forget_key ends keepone's access to this machine.
 forget_key() {
 	keys=$root$(cat "$dir/home" 2>/dev/null || say /root)/.ssh/authorized_keys
@@ -86,6 +100,60 @@ taken() { # addresses or floating
 	while read -r address; do
 		[ -z "$address" ] || ip -o address show to "$address" | awk '{ print $2, $4 }'
 	done <"$dir/$1"
+}
+
+# stop_schedulers keeps jobs from starting while the front-end is stopped, because a backup would be empty.
+stop_schedulers() {
+	if [ ! -e "$dir/schedulers" ]; then
+		printf '%s\n' cron.service crond.service anacron.timer atd.service | active /dev/stdin | write "$dir/schedulers"
+	fi
+	with "$dir/schedulers" systemctl stop
+}
+
+start_schedulers() {
+	[ -e "$dir/schedulers" ] || return 0
+	with "$dir/schedulers" systemctl start --no-block
+	rm "$dir/schedulers"
+}
+
+# user_timer starts or stops a user's timer. It does nothing for other jobs. A user's systemd that is not running needs no command.
+user_timer() { # start or stop, and the link that enables the timer
+	case $2 in */.config/systemd/user/*.timer) ;; *) return 0 ;; esac
+	awk -F: -v home="${2%/.config/systemd/user/*}" '$6 == home { print $1, $3 }' "$root/etc/passwd" | while read -r user id; do
+		[ -d "$root/run/user/$id/systemd" ] || continue
+		runuser -u "$user" -- env XDG_RUNTIME_DIR="/run/user/$id" systemctl --user "$1" "${2##*/}" </dev/null || [ "$1" = start ]
+	done
+}
+
+# set_jobs_aside moves the site's jobs into the folder jobs. The system's tables keep their stock lines.
+set_jobs_aside() {
+	[ ! -e "$dir/jobs-aside" ] || return 0
+	site_jobs "$root" | while read -r job; do
+		copy "$root$job" "$dir/jobs$job"
+		user_timer stop "$job"
+		case $job in
+		/etc/crontab | /etc/anacrontab) { grep -E "$stock_line" "$dir/jobs$job" || true; } | write "$root$job" ;;
+		*) rm "$root$job" && sync "$root${job%/*}" ;;
+		esac
+	done
+	: | write "$dir/jobs-aside"
+}
+
+# restore_jobs reverts set_jobs_aside. A file that was written meanwhile stays beside the restored one, with ~ after its name.
+restore_jobs() {
+	rm -f "$dir/jobs-aside"
+	[ -d "$dir/jobs" ] || return 0
+	(cd "$dir/jobs" && find . ! -type d) | while read -r job; do
+		job=${job#.}
+		saved=$dir/jobs$job
+		if [ -f "$root$job" ] && ! cmp -s "$saved" "$root$job" && ! grep -E "$stock_line" "$saved" | cmp -s - "$root$job"; then
+			mv "$root$job" "$root$job~"
+		fi
+		copy "$saved" "$root$job"
+		user_timer start "$job"
+		rm "$saved"
+	done
+	rm -r "$dir/jobs"
 }
 
 case ${1:-} in
@@ -160,12 +228,13 @@ pause) # seconds without an order of keepone after which the front-end starts ag
 		OnActiveSec=$2
 		AccuracySec=1
 	END
-	if ! paused; then active "$dir/units" | write "$dir/started"; fi
+	if ! paused; then active "$dir/units" | without_jobs | write "$dir/started"; fi
 	systemctl daemon-reload
 	enable keepone-adopt.service multi-user.target
 	boot | write "$dir/paused"
 	systemctl restart keepone-adopt.timer
 	: >"$run/paused"
+	stop_schedulers
 	if [ "${3:-}" = kill ]; then
 		# The stop comes first, because systemd would otherwise try to restart oned. It may have exited since.
 		with "$dir/units" systemctl stop --no-block
@@ -190,6 +259,8 @@ move) # the switch: from now on the front-end does not start on this machine
 		[ -z "$left" ] || fail 6 "these units were started during the last copy: $left"
 		date -u +%FT%TZ | write "$dir/moved"
 	fi
+	set_jobs_aside
+	start_schedulers
 	systemctl stop keepone-adopt.timer
 	systemctl -q disable keepone-adopt.service
 	if [ -s "$dir/addresses" ] && [ -n "$(cat "$dir/addresses")" ]; then
@@ -237,6 +308,8 @@ recover | undo)
 		exit 0
 	fi
 	if moved; then
+		stop_schedulers # atd reads its folder when it starts
+		restore_jobs
 		systemctl -q disable keepone-adopt-address.service
 		systemctl stop keepone-adopt-address.service
 		if [ -e "$dir/taken" ]; then
@@ -258,6 +331,7 @@ recover | undo)
 			with "$dir/started" systemctl start
 		fi
 	fi
+	start_schedulers
 	rm -f "$dir/paused"
 	systemctl -q disable keepone-adopt.service
 	[ "$1" = recover ] || systemctl stop keepone-adopt.timer 2>/dev/null || true

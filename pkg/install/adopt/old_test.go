@@ -23,7 +23,10 @@ for word in "$@"; do
 	*)
 		case $command in
 		show) if [ -e "$state/$word" ]; then echo ActiveState=active; else echo ActiveState=inactive; fi ;;
-		start | restart) [ -e "$FAKE/etc/keepone-adopt/moved" ] || [ -e "$FAKE/run/keepone-adopt/paused" ] || : >"$state/$word" ;;
+		start | restart)
+			[ "$word" != cron.service ] || : >"$state/$word" # it has no condition
+			[ -e "$FAKE/etc/keepone-adopt/moved" ] || [ -e "$FAKE/run/keepone-adopt/paused" ] || : >"$state/$word"
+			;;
 		kill) : >"$FAKE/killed" ;;
 		stop) rm -f "$state/$word" ;;
 		enable) mkdir -p "$FAKE/etc/systemd/system/multi-user.target.wants" ;;

@@ -68,6 +68,8 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 	p.ownName = f.unlistedName
 	p.loginHome = f.loginHome
 	p.units(f)
+	p.noteJobs(f)
+	p.refuseNeededAddresses(f)
 	p.files(f, skipStores)
 	p.shares(f, service)
 	return p

@@ -16,9 +16,9 @@ const onedUnit = "opennebula.service"
 var (
 	// Sunstone may run behind a web server, with its sessions in memcached.
 	frontUnits = regexp.MustCompile(`^(opennebula.*|mariadb.*|mysql.*|apache2|httpd|nginx|memcached|guacd)\.(service|socket|timer)$`)
-	// These belong to every system.
-	systemUnits = regexp.MustCompile(`^(systemd-.*|dbus.*|cron|crond|anacron|rsyslog|syslog|ssh|sshd|ssh@.*|sshd@.*|user@.*|user-runtime-dir@.*|session-.*|polkit|` +
-		`getty@.*|serial-getty@.*|console-getty|e2scrub.*|fstrim|logrotate|apt-daily.*|dpkg-db-backup|man-db|dnf-makecache|unattended-upgrades|postfix.*|exim4.*|keepone-adopt.*)\.(service|socket|timer)$`)
+	// These belong to every system. old.sh sets the site's jobs for cron, anacron and at aside.
+	systemUnits = regexp.MustCompile(`^(systemd-.*|dbus.*|cron|crond|anacron|atd|rsyslog|syslog|ssh|sshd|ssh@.*|sshd@.*|user@.*|user-runtime-dir@.*|session-.*|polkit|` +
+		`getty@.*|serial-getty@.*|console-getty|e2scrub.*|fstrim|logrotate|apt-daily.*|dpkg-db-backup|man-db|dnf-makecache|unattended-upgrades|[mp]locate-updatedb|motd-news|update-notifier.*|ua-timer|postfix.*|exim4.*|keepone-adopt.*)\.(service|socket|timer)$`)
 	// clusterManagers treat the stop of the front-end as a failure, and start it on another machine.
 	clusterManagers = regexp.MustCompile(`^(pacemaker|pacemaker_remote|heartbeat|rgmanager|drbd-reactor|keepalived|ucarp.*)\.service$`)
 )
@@ -37,8 +37,10 @@ var hardwareUnits = []string{
 // units decides which units move into the container, and which stay on the old machine.
 func (p *Plan) units(f Front) {
 	var alone []string
+	jobs := f.jobUnits()
 	for _, unit := range f.Units {
 		switch {
+		case slices.Contains(jobs, unit):
 		case frontUnits.MatchString(unit), f.isDatabaseUnit(unit):
 			p.Stop = append(p.Stop, unit)
 		case !systemUnits.MatchString(unit) && !slices.Contains(hardwareUnits, unit):
@@ -50,10 +52,11 @@ func (p *Plan) units(f Front) {
 	if len(alone) > 0 {
 		p.note("These services stay on %s and do not start in the container: %s.", f.Host, strings.Join(alone, ", "))
 	}
-	p.Enable = unitsToEnable(f, p.Stop)
+	p.Enable = unitsToEnable(f, slices.Concat(p.Stop, f.siteTimers()))
 	if len(p.Enable) > 0 {
 		p.note("These units run on %s without being enabled, and are enabled in the container: %s.", f.Host, strings.Join(p.Enable, ", "))
 	}
+	p.Stop = append(p.Stop, jobs...)
 }
 
 // refuseOtherStarters refuses a front-end that anything but its own unit starts, because keepone could not keep it stopped.

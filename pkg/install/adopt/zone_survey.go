@@ -208,6 +208,7 @@ func (s survey) plan(named Front, service core.ServiceSpec, skipStores bool) (Fr
 				p.Refusals = append(p.Refusals, refusal)
 			}
 		}
+		p.noteLostJobs(m.front, leader.front)
 		m.plan = Plan{Stop: unitsToBar(m.front, own.Stop), Yield: released, isServer: true, floating: floating}
 		p.members = append(p.members, m)
 		p.zone.Servers = append(p.zone.Servers, m.Server)

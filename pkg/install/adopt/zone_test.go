@@ -95,6 +95,7 @@ func newFakeZone(t *testing.T) fakeZone {
 		m.write(".one/one_auth", "oneadmin:secret\n")
 		m.write("etc/one/oned.conf", fmt.Sprintf(zoneConf, id))
 		m.write("one.system.version", "7.4.0")
+		m.write("one.hostpool.info", "<HOST_POOL><HOST><ID>0</ID><NAME>10.77.0.7</NAME></HOST></HOST_POOL>")
 		m.write("one.zone.info", zoneInfo(0, 1, 2))
 		m.write("inspection", strings.NewReplacer(
 			"== host\nold", fmt.Sprint("== host\nfe", id), "SERVER_ID     = -1", fmt.Sprint("SERVER_ID = ", id), "10.77.0.60", fmt.Sprint("10.77.0.6", id), floatingAddress, "10.77.0.99",

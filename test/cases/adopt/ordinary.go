@@ -18,10 +18,33 @@ echo nameserver 127.0.0.53 >/etc/resolv.conf
 echo 127.0.0.1 localhost >/etc/hosts
 mkdir -p /srv/images /var/lib/one/datastores/1
 head -c 60M /dev/urandom >/srv/images/debian.qcow2
-mount --bind /srv/images /var/lib/one/datastores/1`
+mount --bind /srv/images /var/lib/one/datastores/1
+mkdir -p /etc/cron.d
+echo '0 3 * * * root true' >/etc/cron.d/one-backup
+printf '[Service]\nType=oneshot\nExecStart=/bin/true\n' >/etc/systemd/system/dump.service
+printf '[Timer]\nOnCalendar=daily\nUnit=dump.service\n[Install]\nWantedBy=timers.target\n' >/etc/systemd/system/one-backup.timer
+systemctl enable --now one-backup.timer`
+
+// showJobs prints the state of the two jobs of ordinary.
+const showJobs = `echo "timer $(systemctl is-active one-backup.timer), cron $(ls /etc/cron.d | grep -c one-backup)"`
+
+// checkTakenAddress makes the old machine a name server at the address that moves, which the check must refuse.
+func (s *adoptSite) checkTakenAddress(ctx context.Context) error {
+	const serve = `printf '[Socket]\nListenDatagram=0.0.0.0:53\nService=dump.service\n' >/run/systemd/system/names.socket && systemctl start names.socket`
+	if out, err := s.inMachine(ctx, "old", serve); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	out, err := s.Keepone(ctx, s.node, "adopt", "--check", harness.Target)
+	if err == nil {
+		return fmt.Errorf("the address of a name server is accepted: %s", out)
+	}
+	want := []string{"a name server (names.socket)", "/etc/cron.d/one-backup, one-backup.timer"}
+	_, err = s.inMachine(ctx, "old", "systemctl stop names.socket")
+	return errors.Join(err, harness.Contains("keepone adopt --check", strings.Join(strings.Fields(out), " "), want))
+}
 
 // adoptOrdinary: the container resolves the same short names and its own, and has the images once, at both places.
-// A login shell that prints is refused, with its text.
+// A login shell that prints is refused, with its text. Scheduled jobs run only in the container.
 func adoptOrdinary(ctx context.Context, s *adoptSite) error {
 	if out, err := s.inOld(ctx, "("+ordinary+") && echo 'echo Welcome to old' >>/root/.bashrc"); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
@@ -32,10 +55,17 @@ func adoptOrdinary(ctx context.Context, s *adoptSite) error {
 	if out, err := s.inOld(ctx, "sed -i /Welcome/d /root/.bashrc"); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
+	if err := s.checkTakenAddress(ctx); err != nil {
+		return err
+	}
 	if out, err := s.Keepone(ctx, s.node, "adopt", harness.Target, "--size", "2G", "--yes"); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
+	if out, err := s.inOld(ctx, showJobs); err != nil || !strings.Contains(out, "timer inactive, cron 0") {
+		return fmt.Errorf("the old machine keeps its jobs: %w: %s", err, out)
+	}
 	const look = `set -e
+` + showJobs + `
 cat /etc/resolv.conf
 getent ahosts "$(hostname)"
 touch /srv/images/new
@@ -44,7 +74,7 @@ ls /var/lib/one/datastores/1`
 	if err != nil {
 		return fmt.Errorf("look into the container: %w: %s", err, out)
 	}
-	for _, want := range []string{"search lab.example\nnameserver 10.77.0.254\noptions timeout:1\n", "debian.qcow2\nnew\n"} {
+	for _, want := range []string{"search lab.example\nnameserver 10.77.0.254\noptions timeout:1\n", "debian.qcow2\nnew\n", "timer active, cron 1"} {
 		if !strings.Contains(out, want) {
 			return fmt.Errorf("the container lacks %q: %s", want, out)
 		}
