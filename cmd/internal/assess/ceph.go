@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
@@ -22,7 +23,8 @@ const (
 	cephOutputBegins = "keepone-ceph"
 )
 
-// surveyCeph enters for each host whether the pools of the datastores survive its loss.
+// surveyCeph enters for each host whether the pools of the datastores survive its loss. Any other machine that they
+// need is an obstacle too.
 func (a *assessment) surveyCeph(ctx context.Context, datastores []oned.CephDatastore) {
 	if len(datastores) == 0 {
 		for _, h := range a.hosts {
@@ -33,6 +35,7 @@ func (a *assessment) surveyCeph(ctx context.Context, datastores []oned.CephDatas
 		return
 	}
 	isComplete := true
+	var others []ceph.EssentialMachine
 	for _, login := range distinctLogins(datastores) {
 		survey, err := a.readSurvey(ctx, login, datastores)
 		if err != nil {
@@ -40,26 +43,35 @@ func (a *assessment) surveyCeph(ctx context.Context, datastores []oned.CephDatas
 			isComplete = false
 			continue
 		}
+		var inspected []core.NodeSpec
 		for _, h := range a.hosts {
 			if h.failure == nil {
 				h.cephStops = cmp.Or(h.cephStops, survey.Recovery(h.machine).Never)
+				inspected = append(inspected, h.machine)
 			}
 		}
+		others = append(others, survey.EssentialBesides(inspected)...)
 	}
-	var needed []string
+	var essential []ceph.EssentialMachine
 	for _, h := range a.hosts {
 		switch {
 		case h.cephStops != "":
 			h.ceph = CephStops
-			needed = append(needed, h.Name)
+			essential = append(essential, ceph.EssentialMachine{Name: h.Name, Reason: h.cephStops})
 		case isComplete && h.failure == nil:
 			h.ceph = CephSurvives
 		}
 	}
-	if len(needed) > 0 {
-		first := a.hosts[slices.IndexFunc(a.hosts, func(h *host) bool { return h.ceph == CephStops })]
-		a.Obstacles = slices.Insert(a.Obstacles, 0, fmt.Sprintf("Ceph would accept no writes without %s, so nothing could restart. Without %s, %s. "+
-			"Ceph needs three monitors, and pools with size 3 and min_size 2 on three hosts", terminal.Names(needed, "or"), first.Name, first.cephStops))
+	essential = append(essential, others...)
+	var names []string
+	for _, machine := range essential {
+		if !slices.Contains(names, machine.Name) {
+			names = append(names, machine.Name)
+		}
+	}
+	if len(names) > 0 {
+		a.Obstacles = slices.Insert(a.Obstacles, 0, fmt.Sprintf("Ceph would accept no writes without %s, so nothing could restart. Without %s, %s. %s",
+			terminal.Names(names, "or"), essential[0].Name, essential[0].Reason, ceph.RedundancyAdvice))
 	}
 }
 

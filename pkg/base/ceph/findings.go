@@ -12,20 +12,40 @@ type Finding struct {
 	What    string
 	Problem string // with its cost in a failover, and what to do; empty: none
 	Fine    string // what is fine
+	// Risk is set instead of Problem for what can stop Ceph without the loss of a node. No failover depends on it.
+	Risk string
 }
 
-// Findings checks whether Ceph survives the loss of any one node, and how fast. user is keepone's Ceph
-// user, without "client.".
+// Findings checks whether Ceph survives the loss of any one machine, and how fast if that is a node. user is keepone's
+// Ceph user, without "client.".
 func (s Survey) Findings(nodes []core.NodeSpec, user string) []Finding {
+	found := s.nodeFindings(nodes, user)
+	essential := s.EssentialBesides(nodes)
+	if len(essential) == 0 {
+		return found
+	}
+	var names []string
+	for _, machine := range essential {
+		names = append(names, machine.Name)
+	}
+	return append(found, Finding{What: "Ceph on other machines", Risk: fmt.Sprintf(
+		"without %s, Ceph accepts no writes, so the services and the VMs stop; without %s, %s: %s",
+		either(names), names[0], essential[0].Reason, RedundancyAdvice)})
+}
+
+// RedundancyAdvice describes a Ceph that survives the loss of any machine.
+const RedundancyAdvice = "Ceph needs three monitors, and pools with size 3 and min_size 2 on three hosts"
+
+func (s Survey) nodeFindings(nodes []core.NodeSpec, user string) []Finding {
 	if !s.Layout.UsesNodes(nodes) {
 		return []Finding{{What: "Ceph", Fine: "no monitor or OSD runs on these nodes, so the loss of a node does not interrupt it"}}
 	}
 	found := []Finding{
-		{"Ceph monitors", s.monitorProblem(nodes), "have a quorum without any one node"},
-		{"Ceph OSDs", s.hostProblem(nodes), "are reported as down if their node is lost"},
+		{What: "Ceph monitors", Problem: s.monitorProblem(nodes), Fine: "have a quorum without any one node"},
+		{What: "Ceph OSDs", Problem: s.hostProblem(nodes), Fine: "are reported as down if their node is lost"},
 	}
 	for _, p := range s.pools() {
-		found = append(found, Finding{"Ceph pool " + p.Name, s.poolProblem(p, nodes), "accepts writes without any one node"})
+		found = append(found, Finding{What: "Ceph pool " + p.Name, Problem: s.poolProblem(p, nodes), Fine: "accepts writes without any one node"})
 	}
 	if f, ok := s.speed(nodes, user); ok {
 		found = append(found, f)

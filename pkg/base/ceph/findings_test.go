@@ -30,6 +30,8 @@ func TestFindings(t *testing.T) {
 		for _, f := range c.s.Findings(c.nodes, "keepone") {
 			if f.Problem != "" {
 				fmt.Fprintf(&b, "BAD %s: %s\n", f.What, f.Problem)
+			} else if f.Risk != "" {
+				fmt.Fprintf(&b, "note %s: %s\n", f.What, f.Risk)
 			} else {
 				fmt.Fprintf(&b, "ok  %s: %s\n", f.What, f.Fine)
 			}

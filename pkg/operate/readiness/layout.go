@@ -67,6 +67,10 @@ func (e *examination) layout(self core.NodeName, found op.Ceph) {
 		return
 	}
 	for _, f := range found.Survey.Findings(e.state.Spec.Nodes, found.User) {
+		if f.Risk != "" {
+			e.checks = append(e.checks, op.Check{What: f.What, OK: true, Note: true, Text: f.Risk})
+			continue
+		}
 		e.add("", f.What, f.Problem, f.Fine)
 	}
 }
