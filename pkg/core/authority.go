@@ -63,6 +63,8 @@ func (s *State) reporter(c Command, by, leader NodeName) (node NodeName, report 
 		return s.holderOr(c.Service, by), true
 	case Compared:
 		return s.holderOr(c.Service, by), true
+	case NoteDatabase:
+		return s.holderOr(c.Service, by), true
 	case NoteRollback:
 		return s.holderOr(c.Service, by), true
 	case Contained:

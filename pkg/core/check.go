@@ -99,6 +99,18 @@ func endedSafely(prev State, e Entry, before Service) bool {
 	if have(ProofRebooted) || have(ProofHuman) {
 		return true
 	}
+	hasShare, hasDatabase := false, false
+	if spec := prev.Spec.Service(before.Name); spec != nil && prev.Level >= levelSafeDefaults {
+		hasShare = slices.ContainsFunc(spec.Shares, func(s ShareSpec) bool { return !s.ReadOnly })
+		hasDatabase = before.Database.Server != ""
+	}
+	// Nothing cuts a node off from a share or from a database on another machine.
+	if hasShare && !have(ProofBMCOff) && !g.SharesWritten {
+		return false
+	}
+	if hasDatabase && !have(ProofBMCOff) && !have(ProofWatchdog) && g.Phase != PhaseContained {
+		return false
+	}
 	if g.Phase == PhaseContained {
 		// Nothing of the service runs there, so it is enough that its last writes can't reach the image.
 		if have(ProofStorage) {

@@ -49,6 +49,7 @@ var commands = []Command{
 	EndLostGrant{},
 	BlockService{},
 	RaiseEpoch{},
+	NoteDatabase{},
 	// fences
 	OrderFence{},
 	AssignFence{},

@@ -234,6 +234,8 @@ func (d *decider) explainFence(f Fence) {
 			if veto := d.verdict(d.powerOffFor(f)).refusal(); veto != "" {
 				why = fmt.Sprintf("%s is not powered off: %s", f.Node, veto)
 			}
+		case d.s.AwaitsOutsideProof(t):
+			why = d.outsideWritesReason(f, t.Service)
 		}
 		d.setBlocked(t.Service, why)
 	}

@@ -20,7 +20,7 @@ type FenceForecast struct {
 // clients. The node's own reports do not count, because it would be gone. The forecast is for
 // operators and for placement. No proof and no fence depends on it.
 func Fenceable(s State, v View, node NodeName, service ServiceName) FenceForecast {
-	policy := s.Spec.PolicyOf(service)
+	policy := s.EffectivePolicy(service)
 	var missing []string
 	known := true
 	for _, kind := range policy.Proofs {
@@ -31,6 +31,9 @@ func Fenceable(s State, v View, node NodeName, service ServiceName) FenceForecas
 		}
 	}
 	ok := len(missing) < len(policy.Proofs) && (policy.Require != RequireAll || len(missing) == 0)
+	if why := s.outsideForecast(service); why != "" && !ok {
+		missing = append(missing, why)
+	}
 	return FenceForecast{OK: ok, Known: ok || known, Problem: strings.Join(missing, "; ")}
 }
 
@@ -41,7 +44,7 @@ func (s *State) NeedsHuman(name NodeName) string {
 	if !s.managed() || spec == nil || spec.BMC != nil {
 		return ""
 	}
-	if s.acceptsClientScope() && s.Level >= levelNoBMC {
+	if s.acceptsClientScope() && s.Level >= levelNoBMC && s.ServiceWritingOutside(name) == "" {
 		return ""
 	}
 	return "it has no BMC: if it is lost, Pacemaker starts nothing until an operator confirms that it is off"
@@ -73,7 +76,9 @@ func (s *State) proofProblem(v View, node NodeName, service ServiceName, kind Pr
 		}
 		// a watchdog proof counts only with a storage proof
 		return s.proofProblem(v, node, service, ProofStorage)
-	case ProofRebooted, ProofHuman:
+	case ProofHuman:
+		return "only an operator can give it", true
+	case ProofRebooted:
 	}
 	return "it can't be predicted", true
 }

@@ -92,6 +92,9 @@ func (s *State) powerOffReason(f Fence) string {
 			return fmt.Sprintf("the fencing policy of %s needs it", t.Service)
 		}
 	}
+	if i := slices.IndexFunc(f.Targets, s.AwaitsOutsideProof); i >= 0 {
+		return fmt.Sprintf("it may still write to %s", s.OutsideWrites(f.Targets[i].Service))
+	}
 	if f.CephWaits {
 		return "Ceph waits for it, so its storage can't be cut off"
 	}

@@ -153,7 +153,7 @@ type ProofStatus struct {
 // ProofStatus returns how far the proofs about the boot satisfy the target's policy. It is for
 // operators. It uses the current policy and grant, as Apply does for an open fence.
 func (s *State) ProofStatus(boot BootID, t Target) ProofStatus {
-	policy, proofs := s.Spec.PolicyOf(t.Service), s.proofs(boot)
+	policy, proofs := s.EffectivePolicy(t.Service), s.proofs(boot)
 	status := ProofStatus{
 		Accepted:   policy.Accepts(proofs, boot, t.Service, t.Epoch),
 		AcceptedBy: policy.counted(proofs, boot, t.Service, t.Epoch),

@@ -44,23 +44,23 @@ func (s *State) FencedOff(svc Service) (ProofKind, bool) {
 	if !s.isHarmless(svc, proofs) {
 		return "", false
 	}
-	return s.Spec.PolicyOf(svc.Name).counted(proofs, g.BootID, svc.Name, g.Epoch), true
+	return s.EffectivePolicy(svc.Name).counted(proofs, g.BootID, svc.Name, g.Epoch), true
 }
 
 // isHarmless reports whether the proofs are enough to end the service's grant (I3). They are if the
-// service's policy accepts them.
+// service's effective policy accepts them.
 //
-// For a contained grant, a storage proof is enough: its holder reported that nothing runs. Only
+// For a contained grant that has nothing left for its shares, a storage proof is enough. Only
 // writes that the holder's kernel has not sent yet could still do harm, and the storage proof shows
 // that they can't reach the image. A bmc-off proof shows that only if the BMC is right, so it
 // counts only if the policy accepts it. Waiting for the storage proof costs nothing: while Ceph
 // does not respond, no other node could start the service.
 func (s *State) isHarmless(svc Service, proofs []Proof) bool {
 	g := svc.Grant
-	if s.Spec.PolicyOf(svc.Name).Accepts(proofs, g.BootID, svc.Name, g.Epoch) {
+	if s.EffectivePolicy(svc.Name).Accepts(proofs, g.BootID, svc.Name, g.Epoch) {
 		return true
 	}
-	return g.Phase == PhaseContained && slices.ContainsFunc(proofs, func(p Proof) bool {
+	return s.HasStoppedWriting(svc.Name) && slices.ContainsFunc(proofs, func(p Proof) bool {
 		counts := p.Kind == ProofStorage || (p.Kind == ProofBMCOff && s.Level < levelContainedProof)
 		return counts && p.covers(g.BootID, svc.Name, g.Epoch)
 	})
@@ -93,7 +93,8 @@ func (s *State) lastNodeProof(boot BootID) (Proof, bool) {
 }
 
 // ClientProofs returns the storage proofs for the targets of the boot's newest fence. all is true
-// if every target has one, and every grant that the boot still has.
+// if every target has one, and every grant that the boot still has. It is false while a grant may write
+// to more than its volume.
 //
 // A boot that is down and held nothing needs no proof once an attempt to prove its power off has
 // failed. A closed fence says nothing about a node that was heard after it.
@@ -120,7 +121,7 @@ func (s *State) ClientProofs(boot BootID) (proofs []Proof, all bool) {
 	}
 	held := slices.ContainsFunc(s.grantsOf(boot), func(t Target) bool {
 		_, cut := s.clientProof(boot, t.Service, t.Epoch)
-		return !cut
+		return !cut || s.mayWriteOutside(t)
 	})
 	return proofs, len(proofs) == len(newest.Targets) && !held
 }

@@ -123,13 +123,15 @@ func (n *nextState) addActivationFailure(svc Service, node NodeName, failure str
 }
 
 // Contained is the holder's report that nothing of the service runs there, but that it could not be
-// vacated.
+// vacated. For a grant that is contained already, it only adds SharesWritten.
 type Contained struct {
 	Service ServiceName
 	Epoch   Epoch
 	BootID  BootID
 	Reason  string
 	Failure string `json:",omitempty"` // why the activation failed, if it did
+	// SharesWritten means that all processes have exited, and that the kernel has written their data to the shares.
+	SharesWritten bool `json:",omitempty"`
 }
 
 // Kind implements Command.
@@ -141,8 +143,14 @@ func (c Contained) apply(n *nextState) error {
 		return err
 	}
 	if svc.Grant.Phase == PhaseContained {
-		return ErrStale
+		if svc.Grant.SharesWritten || !c.SharesWritten {
+			return ErrStale
+		}
+		svc.Grant.SharesWritten = true
+		n.putService(svc)
+		return nil
 	}
+	svc.Grant.SharesWritten = c.SharesWritten
 	svc.Grant.Phase, svc.Grant.Since = PhaseContained, n.Now
 	n.putService(n.addActivationFailure(svc, svc.Grant.Node, c.Failure))
 	n.addEvent(Event{Kind: EventContained, Service: c.Service, Node: svc.Grant.Node, Epoch: c.Epoch, Reason: c.Reason})

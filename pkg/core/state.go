@@ -101,7 +101,8 @@ type Service struct {
 	Rollback   Rollback   `json:",omitzero"` // newest one of its volume
 	TurnedBack TurnedBack `json:",omitzero"`
 	// StartTimeouts has the node of each start that has timed out since the service last responded, oldest first.
-	StartTimeouts []NodeName `json:",omitempty"`
+	StartTimeouts []NodeName      `json:",omitempty"`
+	Database      OutsideDatabase `json:",omitzero"`
 }
 
 // Grant is the committed permission for one boot of a node to run the service at one epoch (I1).
@@ -121,6 +122,8 @@ type Grant struct {
 	Times         Times
 	Since         Time       // of Phase
 	Wait          RepairWait `json:",omitzero"` // in PhaseFailed
+	// SharesWritten, in PhaseContained, means that its holder has nothing left to write to the service's shares.
+	SharesWritten bool `json:",omitempty"`
 }
 
 // Phase is the progress of a grant.

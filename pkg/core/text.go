@@ -47,6 +47,9 @@ func TruncateTexts(c Command) Command {
 	case Contained:
 		cut(&c.Reason, &c.Failure)
 		return c
+	case NoteDatabase:
+		cut(&c.Server)
+		return c
 	case BlockService:
 		cut(&c.Reason)
 		return c

@@ -127,7 +127,7 @@ func (d *decider) addWatchdogProofs(f Fence) {
 		committed := slices.ContainsFunc(d.s.proofs(f.BootID), func(q Proof) bool {
 			return q.Kind == p.Kind && q.covers(p.BootID, p.Service, p.Epoch)
 		})
-		if !committed && slices.Contains(d.s.Spec.PolicyOf(t.Service).Proofs, ProofWatchdog) {
+		if !committed && slices.Contains(d.s.EffectivePolicy(t.Service).Proofs, ProofWatchdog) {
 			d.propose(AddProof{Fence: f.ID, Proof: p})
 		}
 	}

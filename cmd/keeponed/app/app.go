@@ -325,6 +325,7 @@ func (a *App) newAgent() *agent.Agent {
 		Prober:       a.prober,
 		PendingUnit:  a.prober.PendingUnit,
 		FindWork:     a.prober.FindWork,
+		Shares:       &container.Shares{},
 		Claims:       a.offers.Manager.Claims,
 		Leased:       a.guard.leased,
 		StartFailed:  func() { wake(a.checks.startFailed) },

@@ -2,6 +2,7 @@ package diagnosis
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -28,7 +29,20 @@ func (b builder) fenceProblem(fence core.Fence) Finding {
 	isOnline := view.Live == core.LiveOnline && view.BootID == fence.BootID
 	noProof := "There is no proof yet that it can't write any more " + attempt + ". Its services start on other nodes only after that"
 	hanging := b.hangingService(fence)
+	var writer core.ServiceName // its volume is cut off, but it writes to more than that
+	if i := slices.IndexFunc(fence.Targets, b.state.AwaitsOutsideProof); i >= 0 {
+		writer = fence.Targets[i].Service
+		noProof = fmt.Sprintf("It is cut off from the volume of %s, but may still write to %s. So %[1]s can't start on another node yet",
+			writer, b.state.OutsideWrites(writer))
+	}
 	switch {
+	case writer != "" && isOnline && !fence.MayPowerOff:
+		f.Title = It("may still write to %s", b.state.OutsideWrites(writer))
+		f.Variant = "outside-writes"
+		f.Effect = fmt.Sprintf("%s waits until the node has stopped it and written its data back. The node itself responds", writer)
+		return b.waitUnlessStuck(f,
+			"If a share does not respond on "+string(fence.Node)+", repair that. If keeponed is down there, start it",
+			fmt.Sprintf("If that is not possible: `keepone fence %s` powers it off with everything on it", fence.Node))
 	case hanging != "":
 		f.Title, f.Cause = Fact("%s does not stop on this node", hanging), ""
 		f.Effect = fmt.Sprintf("The node itself responds, so keepone cuts off only the storage of %s %s", hanging, attempt)
@@ -57,6 +71,9 @@ func (b builder) fenceProblem(fence core.Fence) Finding {
 	}
 	f.Effect = noProof
 	f.Steps = append([]string{"wait, or fix the error of the last attempt"}, confirmAdvice(string(fence.Node))...)
+	if writer != "" {
+		f.Steps[0] = "wait, or bring it back. " + b.powerOffStep(fence.Node)
+	}
 	f.Wait = !b.isStuck(fence.Node)
 	f.NeedsConfirmation = true
 	return f

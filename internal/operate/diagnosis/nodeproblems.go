@@ -36,7 +36,7 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 		list.Report(at, b.certificateProblems(node)...)
 	}
 	if b.state.NeedsHuman(name) != "" {
-		list.Report(at, noBMCProblem(node))
+		list.Report(at, b.noBMCProblem(node))
 	}
 	if node.BMC != "ready" && node.BMC != "none" && node.BMC != NotTried {
 		list.Report(at, bmcProblem(AboutNode(name), node.BMC, b.bmcRepair(name), "a failover from "+node.Name+" may take longer or need you"))
@@ -44,12 +44,15 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 }
 
 // noBMCProblem returns the finding for a node that Pacemaker can't fence without an operator.
-func noBMCProblem(node Node) Finding {
+func (b builder) noBMCProblem(node Node) Finding {
 	f := Finding{
 		Kind: kindFencing, Subject: AboutNode(node.Name),
 		Title: It("has no BMC"),
 		Cause: "if it is lost, Pacemaker starts nothing until an operator confirms that it is off",
 		Steps: []string{"add a BMC. Or set client_scope = true under [pacemaker] if the node runs only keepone's resources"},
+	}
+	if service := b.state.ServiceWritingOutside(core.NodeName(node.Name)); service != "" {
+		f.Steps = []string{fmt.Sprintf("add a BMC. client_scope is not enough for %s, which also writes to %s", service, b.state.OutsideWrites(service))}
 	}
 	if core.NodeState(node.State) != core.NodeOnline {
 		f.NeedsConfirmation = true

@@ -30,7 +30,7 @@ func Targets(state core.State, order core.Fence) []Target {
 			}
 		}
 		all = append(all, Target{
-			Target: t, Policy: policyOf(state, order, *svc.Grant, t.Service), CutOff: cut, Stopped: hasStopped(state, order, *svc.Grant),
+			Target: t, Policy: policyOf(state, order, t.Service), CutOff: cut, Stopped: hasStopped(state, order, *svc.Grant),
 		})
 	}
 	return all
@@ -47,12 +47,12 @@ func hasStopped(state core.State, order core.Fence, g core.Grant) bool {
 // the node itself reports that nothing of the service runs (see core.FencedOff), or if power-off is
 // not allowed. Processes that hang in I/O there then end with an error, and the node can report
 // that.
-func policyOf(state core.State, order core.Fence, g core.Grant, name core.ServiceName) core.Policy {
-	policy := state.Spec.PolicyOf(name)
+func policyOf(state core.State, order core.Fence, name core.ServiceName) core.Policy {
+	policy := state.EffectivePolicy(name)
 	cutOffIsEnough := policy.Require != core.RequireAll && slices.Contains(policy.Proofs, core.ProofStorage)
 	mayOnlyCutOff := !order.MayPowerOff && !order.WholeNode
 	// I3: this only selects what the attempt tries. core still ends the grant by the service's own policy.
-	if g.Phase == core.PhaseContained || (mayOnlyCutOff && !cutOffIsEnough) {
+	if state.HasStoppedWriting(name) || (mayOnlyCutOff && !cutOffIsEnough) {
 		return core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofStorage}}
 	}
 	return policy

@@ -380,6 +380,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 			continue
 		}
 		r.reboots.observe(here)
+		r.trackShares(*here.Record)
 		if !here.Facts.InitAlive {
 			if failure := stopFailure(here, plan); failure != nil {
 				return failure

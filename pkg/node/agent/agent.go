@@ -142,6 +142,7 @@ type Config struct {
 	Suspended    func(core.ServiceName) bool                  // whether failing probes have no consequence now; nil: never
 	EndStopped   EndStopped                                   // nil: stopped processes are not detected
 	FindWork     FindWork                                     // nil: an operator's work is not detected
+	Shares       Shares                                       // nil: services have no shares
 	Log          *slog.Logger
 
 	// BusyUnit is used if PendingUnit is nil.

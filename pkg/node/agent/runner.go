@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -173,7 +174,7 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 	case StepActivate:
 		return r.activate(ctx, state, grant, false)
 	case StepReturnGrant:
-		r.report(ctx, core.Vacated{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID})
+		r.reportStop(ctx, grant, vacated, "")
 		return retryShort
 	case StepRestart:
 		return r.restart(ctx, state, grant, here)
@@ -202,12 +203,17 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 			failure = r.failureOr(grant, unlessManaged(state, "it was stopped on this node"))
 		}
 		r.setState(core.RunStopped, "stopped")
-		r.report(ctx, core.Vacated{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Failure: failure})
+		if !r.reportStop(ctx, grant, vacated, failure) {
+			return recheckInterval
+		}
 		return retryShort
 	case StepWait:
 		if grant.AwaitsRepair() {
 			return r.endWaitAfterExit(ctx, grant, here)
 		}
+	}
+	if grant.Epoch == 0 && r.cfg.Shares != nil {
+		r.cfg.Shares.Forget(r.name)
 	}
 	r.setActivity("")
 	return recheckInterval
@@ -276,6 +282,7 @@ func (r *runner) cleanUp(ctx context.Context, state core.State, grant core.Grant
 	told := grant.Epoch != here.Record.Epoch || grant.Phase == core.PhaseContained
 	if wait := r.heldStop.delay(here, clock.Now(ctx)); told && wait > 0 {
 		r.setActivity("stopped; its volume could not be unmounted and is cleaned up later")
+		r.reportSharesWritten(ctx, state, grant)
 		return min(wait, recheckInterval)
 	}
 	r.setState(core.RunStopping, "stopping")
@@ -313,26 +320,41 @@ func (r *runner) cleanUpReason(state core.State, g core.Grant, here LocalService
 	return r.failureOr(g, "its start was interrupted, or its storage became unavailable")
 }
 
-// reportStop reports that the grant is vacated, or at least contained. It reports only what was
-// verified (I3).
-func (r *runner) reportStop(ctx context.Context, g core.Grant, result release.Result, failure string) {
-	switch {
-	case result.Vacated:
-		r.report(ctx, core.Vacated{Service: r.name, Epoch: g.Epoch, BootID: g.BootID, Failure: failure})
-	case result.Contained:
-		reason := failure
-		for _, why := range result.Reasons {
-			if reason != "" {
-				reason += "; "
-			}
-			reason += why
-		}
-		c := core.Contained{Service: r.name, Epoch: g.Epoch, BootID: g.BootID, Reason: reason, Failure: failure}
-		if r.cfg.Replica.State().Level < core.LevelOf(c) {
-			c.Failure = ""
-		}
-		r.report(ctx, c)
+// vacated is the result of a stop that has left nothing behind.
+var vacated = release.Result{Contained: true, Vacated: true}
+
+// reportStop reports that the grant is vacated, or at least contained. It reports only what was verified (I3). It returns
+// false if something may still run, or may still be written to a share.
+func (r *runner) reportStop(ctx context.Context, g core.Grant, result release.Result, failure string) bool {
+	if !result.Contained {
+		return false
 	}
+	unwritten := r.writeBackShares(ctx, g)
+	if result.Vacated && unwritten == nil {
+		r.report(ctx, core.Vacated{Service: r.name, Epoch: g.Epoch, BootID: g.BootID, Failure: failure})
+		return true
+	}
+	var reasons []string
+	if failure != "" {
+		reasons = append(reasons, failure)
+	}
+	reasons = append(reasons, result.Reasons...)
+	if unwritten != nil {
+		reasons = append(reasons, unwritten.Error())
+		if g.Phase == core.PhaseContained {
+			return false
+		}
+	}
+	state := r.cfg.Replica.State()
+	c := core.Contained{
+		Service: r.name, Epoch: g.Epoch, BootID: g.BootID, Reason: strings.Join(reasons, "; "), Failure: failure,
+		SharesWritten: unwritten == nil && len(state.OutsideWrites(r.name).Shares) > 0,
+	}
+	if state.Level < core.LevelOf(c) {
+		c.Failure = ""
+	}
+	r.report(ctx, c)
+	return unwritten == nil
 }
 
 func (r *runner) graceful(state core.State, here release.Record) time.Duration {
@@ -400,7 +422,7 @@ func (r *runner) stopAfter(ctx context.Context, state core.State, grant core.Gra
 		return recheckInterval
 	}
 	if here.Record == nil || here.Record.Marks.Vacated || here.Record.Epoch != grant.Epoch { // I3: a start writes its record before its first effect
-		r.report(ctx, core.Vacated{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Failure: failure.Message})
+		r.reportStop(ctx, grant, vacated, failure.Message)
 		return retryShort
 	}
 	result := r.stop(ctx, state, *here.Record)

@@ -26,6 +26,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		return recheckInterval
 	}
 	r.setState(core.RunRunning, "running")
+	r.trackShares(here)
 	// The announcements of an earlier daemon have ended with it.
 	if r.announcing.cancel == nil && (here.Marks.AddressConflict || r.oldHolderIsSilent()) {
 		r.announce(ctx, grant.Epoch, Announcement{Network: spec.Network, Link: linkName(r.name), Contested: here.Marks.AddressConflict})
@@ -84,6 +85,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 				r.checkVolume(ctx, here)
 			}
 			r.writeBack(watching, here)
+			r.trackShares(here)
 			nextVolumeCheck = nextDue(nextVolumeCheck, volumeEvery, clock.Now(ctx))
 			continue
 		}

@@ -30,6 +30,7 @@ func init() {
 const (
 	callSync       = "sync"       // path major minor
 	callWriteBack  = "write-back" // path major minor, then the run: directory in /run, service, epoch, run
+	callSyncOpen   = "sync-open"  // none: it inherits a directory
 	callUnmount    = "unmount"    // path flags
 	callDetach     = "detach"     // loop device, FUSE connection, its backing_file in sysfs, the expected content of that
 	callBackedBy   = "backed-by"  // loop device, FUSE connection. Exits with ENODEV if the device belongs to another one
@@ -50,7 +51,7 @@ func childMain(args []string) int {
 	call, known := map[string]func([]string) error{
 		callSync: childSync, callWriteBack: childWriteBack, callUnmount: childUnmount, callDetach: childDetach,
 		callBackedBy: childBackedBy, callRead: childRead, callRemoveLoop: childRemoveLoop, callRemoveRBD: childRemoveRBD, callRemoveDM: childRemoveDM,
-		callCutDM:     childCutDM,
+		callCutDM: childCutDM, callSyncOpen: childSyncOpen,
 		callMessageDM: childMessageDM, callReplace: childReplace, callThaw: childThaw, callFreeze: childFreeze, callSpare: childSpare,
 	}[args[0]]
 	if !known {

@@ -28,6 +28,7 @@ func Register(d *feature.Daemon) {
 	j.fencer.Register(d)
 	j.power.Register(d)
 	d.WhenCurrent(j.keepReconciled)
+	watchDatabases(d)
 	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnRepairs.Set(&own.Extra, j.repairs.RepairsLeft()) })
 	d.CephAddresses = opennebula.CephAddressesOf
 	d.ProofsInUse = opennebula.ProofsInUse

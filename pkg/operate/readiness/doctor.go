@@ -194,6 +194,9 @@ func (e *examination) bmc(name core.NodeName) {
 		e.addNeeding(op.NeedsOtherNode, name, "BMC", e.facts.BMC[name], "can be used to fence the node")
 	} else if problem := e.state.NeedsHuman(name); problem != "" {
 		e.addNeeding(op.NeedsOtherNode, name, "BMC", problem, "")
+	} else if service := e.state.ServiceWritingOutside(name); service != "" {
+		const problem = "none in the cluster document, and cutting off the storage does not keep %s from writing to %s: add a BMC or a fence device"
+		e.addNeeding(op.NeedsOtherNode, name, "BMC", fmt.Sprintf(problem, service, e.state.OutsideWrites(service)), "")
 	} else if spec != nil && !spec.Witness {
 		e.addNeeding(op.NeedsOtherNode, name, "BMC", "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`", "")
 	}
@@ -229,7 +232,11 @@ func (e *examination) fencing(name core.NodeName) {
 		if forecast := core.Fenceable(e.state, e.facts.View, name, svc.Name); !forecast.OK {
 			problem = forecast.Problem
 		}
-		e.addNeeding(op.NeedsOtherNode, name, "fence for "+string(svc.Name), problem, "its policy can be met")
+		fine := "its policy can be met"
+		if writes := e.state.OutsideWrites(svc.Name); writes.Any() {
+			fine += fmt.Sprintf(", but not by storage alone, because it also writes to %s", writes)
+		}
+		e.addNeeding(op.NeedsOtherNode, name, "fence for "+string(svc.Name), problem, fine)
 	}
 }
 

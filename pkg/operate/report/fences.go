@@ -129,7 +129,7 @@ func (b fenceLister) fence(f core.Fence) Fence {
 }
 
 func (b fenceLister) fenceTarget(f core.Fence, t core.Target) FenceTarget {
-	v, policy := b.state.ProofStatus(f.BootID, t), b.state.Spec.PolicyOf(t.Service)
+	v, policy := b.state.ProofStatus(f.BootID, t), b.state.EffectivePolicy(t.Service)
 	out := FenceTarget{Service: string(t.Service), Epoch: uint64(t.Epoch), LeaseOver: t.LeaseOver, Accepted: v.Accepted, Missing: []string{}}
 	for _, kind := range v.Missing {
 		out.Missing = append(out.Missing, string(kind))
@@ -147,6 +147,9 @@ func (b fenceLister) fenceTarget(f core.Fence, t core.Target) FenceTarget {
 		out.Explanation = "no proof is needed: the service has left the node in another way"
 	default:
 		out.Explanation = missingProofs(policy, t, out.Missing)
+		if writes := b.state.OutsideWrites(t.Service); writes.Any() {
+			out.Explanation += fmt.Sprintf(". storage alone is not enough, because it also writes to %s", writes)
+		}
 	}
 	return out
 }

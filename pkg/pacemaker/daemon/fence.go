@@ -153,6 +153,12 @@ func (f Fencing) clientProof(ctx context.Context, state core.State, r core.Reque
 // clientScopeNote says why a fence of client scope is not enough. It is empty if there is no such
 // proof.
 func (f Fencing) clientScopeNote(ctx context.Context, state core.State, r core.Request) string {
+	for _, name := range state.ServiceNames() {
+		g, writes := state.Services[name].Grant, state.OutsideWrites(name)
+		if g != nil && g.BootID == r.BootID && writes.Any() && state.Spec.ClientScope {
+			return fmt.Sprintf("; client scope is not enough, because %s also writes to %s", name, writes)
+		}
+	}
 	if _, all := state.ClientProofs(r.BootID); !all || r.BootID == "" {
 		return ""
 	}

@@ -57,6 +57,9 @@ func adoptRemoteDatabase(ctx context.Context, s *adoptSite) error {
 	if _, err := users.AwaitAck(ctx, time.Now(), time.Minute); err != nil {
 		return err
 	}
+	if err := s.AwaitSaid(ctx, time.Minute, s.node, []string{"history"}, "its database is on db"); err != nil {
+		return err
+	}
 	if err := s.undo(ctx); err != nil {
 		return err
 	}

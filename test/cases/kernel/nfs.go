@@ -95,7 +95,7 @@ func (n *nas) writesForever(holder *lab.Node) func() error {
 	return n.inContainer(holder, "(while :; do echo data; sleep 1; done) >"+nfsPath+"/upload 2>&1 </dev/null & sleep 3")
 }
 
-// hangsOnHolder moves the service away from a node that has lost the server.
+// hangsOnHolder moves the service away from a node that has lost the server. It leaves when that node has written its data.
 func (n *nas) hangsOnHolder() error {
 	holder, _, err := n.Holder(n.Ctx, n.Node(1))
 	if err != nil {
@@ -108,10 +108,12 @@ func (n *nas) hangsOnHolder() error {
 	err = harness.InTurn(
 		n.writesForever(holder), n.drops(holder),
 		n.Shows(machines.StepLimit, "status --all", "runs one, but could not start it again", "does not respond"),
-		n.Prints(n.Others(holder)[0], "switchover one --yes", true),
-		func() error { _, err := n.AwaitHolder(n.Ctx, machines.TakeoverLimit, holder); return err },
+		n.Prints(n.Others(holder)[0], "switchover one --yes --no-wait", true),
+		n.Shows(machines.TakeoverLimit, "status --all", "may still write to the share at "+nfsPath),
 		n.on(holder, "journalctl --unit keeponed | grep 'such as a share that does not respond'"),
-		n.drops(), n.allCandidates, n.Boots(0, 0, 0),
+		n.drops(),
+		func() error { _, err := n.AwaitHolder(n.Ctx, machines.FormLimit, holder); return err },
+		n.allCandidates, n.Boots(0, 0, 0),
 	)
 	return errors.Join(err, written())
 }
@@ -128,7 +130,8 @@ func (n *nas) hangsEverywhere() error {
 		func() error { return n.PassOnNodes(n.Ctx, time.Minute) },
 		func() error { return n.StaysAt(n.Ctx, holder, epoch) },
 		n.on(holder, `[ "$(pgrep --count --exact stat)" -le 2 ]`),
-		n.Prints(holder, "service stop one --yes", true),
+		n.Prints(holder, "service stop one --yes --no-wait", true),
+		n.Shows(machines.TakeoverLimit, "status --all", "may still write to the share at "+nfsPath),
 		n.drops(), n.Prints(holder, "service start one --no-wait", true),
 		func() error { return n.AwaitRunning(n.Ctx, machines.FormLimit) }, n.allCandidates, n.Boots(0, 0, 0),
 	)
