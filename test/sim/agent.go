@@ -23,6 +23,7 @@ func (d *daemon) newAgent() *agent.Agent {
 		Self: d.n.name, BootID: d.n.life, Replica: h, Starter: h, Node: h, Net: h, Prober: h, Leased: d.n.leased,
 		Suspended:   func(name core.ServiceName) bool { return d.commands[name] },
 		FindWork:    h.findWork,
+		Shares:      nodeShares{d.n},
 		StartFailed: func() { nudge(d.checkNow); d.stir() },
 		Paths:       agent.Paths{Run: "/run/keepone", Volumes: "/var/lib/keepone/volumes", Cgroups: "/sys/fs/cgroup/keepone"},
 		Log:         slog.New(traceHandler{d.n}),

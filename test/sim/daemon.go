@@ -90,6 +90,9 @@ func (n *node) startDaemon() {
 	if n.w.shape.LUN {
 		d.run(d.tendPaths)
 	}
+	if n.w.shape.OutsideDatabase {
+		n.spawn(d, func(p *process) { d.noteDatabases(p.ctx(p.within(0))) })
+	}
 	d.agent = d.newAgent()
 	d.leader = d.newLeader()
 	d.leader.Restrain(d)

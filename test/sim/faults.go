@@ -90,6 +90,7 @@ var commands = []command{
 	{name: "disk-full", begin: diskFull},
 	{name: "fsync-lost", begin: func(_ *World, n *node, _ Act) func() { n.disk.lazy = true; return func() { n.disk.lazy = false } }},
 	{name: "log-torn", begin: func(_ *World, n *node, _ Act) func() { n.disk.torn = true; return func() { n.disk.torn = false } }},
+	{name: "share-hangs", begin: shareHangs},
 	{name: "bmc-dead", begin: ofBMC(func(b *bmc, _ Act) { b.dead = true })},
 	{name: "bmc-slow", begin: ofBMC(func(b *bmc, a Act) { b.slow = a.slowness() })},
 	{name: "bmc-lies", begin: ofBMC(func(b *bmc, _ Act) { b.lies = true })},

@@ -38,6 +38,9 @@ type holding struct {
 	frozen          bool // the guard has paused the container. It still counts as running
 	mustNotContinue bool // its grant was ordered to end before the pause, or its lease was counted as over
 	pausedAt        time.Duration
+
+	hasUnwrittenData bool // for its share, in the cache of the node
+	shareHangs       bool
 }
 
 // tombstone is a tombstone. It stops every run up to its own.
@@ -80,7 +83,9 @@ func (h *holding) start() {
 	h.firstInit = int(h.turn)
 	h.spoilt = h.client != nil && h.client.img.spoilt
 	h.n.w.checks.dirty = true
+	h.hasUnwrittenData = true
 	h.n.w.checks.started(h)
+	h.n.w.checks.aloneOutside(h)
 	h.n.w.checks.underStop(h)
 	h.work(h.turn)
 }

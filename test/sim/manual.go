@@ -56,6 +56,7 @@ var manual = []struct {
 		{"delay", "NODE", "Messages from and to the node take 5 ms × `much` longer"},
 		{"duplicate", "NODE", "Datagrams from and to the node arrive twice: `much` of 100"},
 		{"reorder", "NODE", "Datagrams from and to the node are up to 20 ms × `much` late, so that they overtake each other"},
+		{"share-hangs", "NODE", "With `share`: its server does not respond to the node"},
 		{"unplug", "NODE", "The node's cable to the services' network is unplugged. Clients of a service there can't reach it"},
 		{"unplug-flap", "NODE", "The same for 14 s of every 20 s"},
 		{"unreachable", "NODE", "`isolate`, `unplug` and `bmc-dead` together, as behind a dead switch"},

@@ -91,6 +91,8 @@ func (w *World) obstacle(i int) string {
 		return excuseOutdatedHolder
 	case w.shape.NoAbort && s.Spec.PolicyOf(service(i)).Uses(core.ProofStorage):
 		return excuseImpossiblePolicy
+	case w.awaitsOutsideProof(i):
+		return excuseNoProof
 	case w.holderToFence(i) != nil:
 		return excuseNoStorageProof
 	case img.coveted || img.owner == strangerAddr:
@@ -116,7 +118,7 @@ func (w *World) obstacle(i int) string {
 		if !slices.ContainsFunc(w.nodes, func(n *node) bool { return w.couldHold(l, n, service(i)) }) {
 			return excuseNoCandidate
 		}
-		if g := s.Services[service(i)].Grant; g != nil && !w.couldEnd(l, g, s.Spec.PolicyOf(service(i)), img.epoch > g.Epoch+1) {
+		if g := s.Services[service(i)].Grant; g != nil && !w.couldEnd(l, g, s.EffectivePolicy(service(i)), img.epoch > g.Epoch+1) {
 			return excuseNoProof
 		}
 	}

@@ -36,12 +36,14 @@ type Shape struct {
 	Guests    int    // virtual machines on each node and host
 	Prefer    [mostServices]string
 
-	Level          int // of the cluster; 0: the newest
-	NoStorageFence bool
-	Mirrored       bool // another site watches the disks of the VMs
-	HostsOnUPS     bool // the UPS feeds the standalone hosts too
-	GuestsAfter    int  // seconds; 0: the default
-	NoFailure      bool // no machine fails, so none may be harmed
+	Level           int // of the cluster; 0: the newest
+	NoStorageFence  bool
+	Share           bool // the services have a writable share
+	OutsideDatabase bool // their databases are on another machine
+	Mirrored        bool // another site watches the disks of the VMs
+	HostsOnUPS      bool // the UPS feeds the standalone hosts too
+	GuestsAfter     int  // seconds; 0: the default
+	NoFailure       bool // no machine fails, so none may be harmed
 }
 
 func (s Shape) level() int { return cmp.Or(s.Level, core.Level) }
@@ -167,6 +169,8 @@ var settings = []setting{
 	toggle("plain-preempt", "", "With `lun`: the target has no PREEMPT AND ABORT, so it gives no `storage` proof", func(s *Shape) *bool { return &s.NoAbort }),
 	toggle("plans", "", "The nodes take rolls, and have a UPS. On battery all but n1 may sleep after 20 s", func(s *Shape) *bool { return &s.Plans }),
 	toggle("watchdog", "", "Every node has a watchdog of 10 s", func(s *Shape) *bool { return &s.Watchdog }),
+	toggle("share", "", "The services have a writable share", func(s *Shape) *bool { return &s.Share }),
+	toggle("outside-database", "", "The databases of the services are on another machine", func(s *Shape) *bool { return &s.OutsideDatabase }),
 	toggle("converged", "", "Ceph runs on the nodes of the cluster", func(s *Shape) *bool { return &s.Converged }),
 	{
 		name: "manager", args: "pacemaker|script", old: "pacemaker",

@@ -59,6 +59,9 @@ func makeService(shape Shape, i int) core.ServiceSpec {
 		Probes: []core.ProbeSpec{{Kind: "tcp", Interval: 2 * time.Second, Timeout: time.Second, Failures: 3}},
 	}
 	s.Guests.After = time.Duration(shape.GuestsAfter) * time.Second
+	if shape.Share {
+		s.Shares = []core.ShareSpec{theShare}
+	}
 	if shape.LUN {
 		s.Volume = lunOf(s.Name)
 	}
