@@ -96,6 +96,9 @@ func (d *decider) gainsFromPowerOff(t Target, holder NodeName) bool {
 	if !d.needsMoreThanCutOff(t) || !slices.Contains(d.s.Spec.PolicyOf(t.Service).Proofs, ProofBMCOff) {
 		return false
 	}
+	if d.v.Nodes[holder].isOnlineWith(d.s.grantOf(t).BootID) && d.s.AwaitsOutsideProof(t) {
+		return false // I10: the holder reports when it has stopped writing, so its VMs can keep running
+	}
 	found, _ := d.candidates(d.s.Services[t.Service], holder)
 	return len(found) > 0
 }
@@ -113,7 +116,7 @@ func (s *State) PolicyNeedsPowerOff(node NodeName) bool {
 }
 
 // needsMoreThanCutOff reports whether cutting off storage clients may not be enough for the target.
-// It always is for a service that is contained, was stopped by an operator, or has a holder that is
+// It always is for a service that has stopped writing, was stopped by an operator, or has a holder that is
 // online: a power-off would not bring such a service back.
 func (d *decider) needsMoreThanCutOff(t Target) bool {
 	g := d.s.grantOf(t)
@@ -121,7 +124,7 @@ func (d *decider) needsMoreThanCutOff(t Target) bool {
 		return false
 	}
 	svc := d.s.Services[t.Service]
-	return g.Phase != PhaseContained && !svc.Stopped && d.holderLost(svc)
+	return !d.s.HasStoppedWriting(t.Service) && !svc.Stopped && d.holderLost(svc)
 }
 
 // requestThrottled returns why the gate withholds the power-off for a program's request although an operator could order it,

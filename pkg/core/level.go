@@ -53,7 +53,9 @@ func LevelOf(c Command) int {
 	case RunFailed:
 		return levelIf(c.Wait != RepairWait{}, levelHostSettings)
 	case Contained:
-		return levelIf(c.Failure != "", levelContainedFailure)
+		return max(levelIf(c.Failure != "", levelContainedFailure), levelIf(c.SharesWritten, levelSafeDefaults))
+	case NoteDatabase:
+		return levelSafeDefaults
 	case OrderFence:
 		return levelIf(c.RecordsPowerOff, levelPowerOffs)
 	case AssignFence:
