@@ -15,6 +15,8 @@ type Image struct {
 	Owners   []string   // IP:0/NONCE of the owners of the exclusive lock
 	Watchers []string   // IP:0/NONCE of watchers other than this connection
 	By       string     // IP:0/NONCE of this client: this node as Ceph sees it
+	// JobClient is the client of the last job that locked the complete image. Any takeover may cut it off.
+	JobClient string `json:",omitempty"`
 	// Making is the time at which a volume job began to create the image. It is empty if the image is complete, or
 	// was created by hand.
 	Making string `json:",omitempty"`

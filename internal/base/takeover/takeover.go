@@ -7,6 +7,7 @@ package takeover
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/fault"
@@ -34,6 +35,9 @@ type Image interface {
 type Clients struct {
 	Owners   []string
 	Watchers []string
+	// Job is the client of the last job that copied the image, or "". It is cut off like the old holder, because nothing else
+	// frees the lock of a job that was interrupted.
+	Job string
 }
 
 // Holder is the new holder's data client.
@@ -81,6 +85,9 @@ func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOf
 		clients, err := img.Clients(ctx)
 		if err != nil {
 			return did, fmt.Errorf("list clients of image: %w", err)
+		}
+		if slices.Contains(clients.Owners, clients.Job) {
+			theirs.addresses[canonical(clients.Job)] = true
 		}
 		if stranger := theirs.foreign(clients.Owners); stranger != "" {
 			return did, foreignOwnerError(order.Volume, stranger)

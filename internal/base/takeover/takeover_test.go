@@ -25,6 +25,7 @@ type scripted struct {
 	did      []string
 	owners   []string
 	watchers []string
+	job      string
 	dropped  time.Time // when the watchers disappear; zero: never
 }
 
@@ -39,7 +40,7 @@ func (s *scripted) Clients(context.Context) (takeover.Clients, error) {
 	if !s.dropped.IsZero() && time.Now().After(s.dropped) {
 		s.watchers = nil
 	}
-	return takeover.Clients{Owners: slices.Clone(s.owners), Watchers: s.watchers}, nil
+	return takeover.Clients{Owners: slices.Clone(s.owners), Watchers: s.watchers, Job: s.job}, nil
 }
 
 func (s *scripted) Blocklist(_ context.Context, addresses []string) (uint64, error) {
@@ -165,4 +166,21 @@ func TestAwaitOSDMap(t *testing.T) {
 			t.Error("a failed query was accepted")
 		}
 	})
+}
+
+// The lock of a job that was interrupted does not block a start. The mark of a job excuses no other owner.
+func TestCutOffTakesTheLockOfAJob(t *testing.T) {
+	t.Parallel()
+	const job, stranger = "10.0.0.2:0/5", "10.0.0.2:0/6"
+	img := &scripted{owners: []string{job}, job: job}
+	if _, err := takeover.CutOff(t.Context(), img, worker.CutOff{Epoch: 2}); err != nil {
+		t.Fatal(err)
+	}
+	img.want(t, "epoch", "blocklist "+job, "break "+job)
+
+	img = &scripted{owners: []string{stranger}, job: job}
+	if _, err := takeover.CutOff(t.Context(), img, worker.CutOff{Epoch: 2}); !worker.HasCode(err, worker.CodeImageStranger) {
+		t.Errorf("with a foreign owner: %v", err)
+	}
+	img.want(t, "epoch")
 }

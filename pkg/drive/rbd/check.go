@@ -97,6 +97,11 @@ func (c *Conn) inspectImage(img *rbd.Image) (*storage.Image, error) {
 	for _, l := range lockers {
 		seen.Owners = append(seen.Owners, normalizeAddress(l.Addr))
 	}
+	if len(seen.Owners) > 0 {
+		if seen.JobClient, err = readJobClient(img); err != nil {
+			return nil, err
+		}
+	}
 	seen.Watchers, err = watchers(img, []string{seen.By})
 	return seen, err
 }

@@ -67,7 +67,7 @@ func (c *Conn) RemoveClone(ctx context.Context, parent core.VolumeSpec, name str
 		return err
 	}
 	for {
-		err := removeClone(ioctx, parent, name)
+		err := c.removeClone(ctx, ioctx, parent, name)
 		if errno(err) != unix.EBUSY {
 			return err
 		}
@@ -79,7 +79,7 @@ func (c *Conn) RemoveClone(ctx context.Context, parent core.VolumeSpec, name str
 	}
 }
 
-func removeClone(ioctx *rados.IOContext, parent core.VolumeSpec, name string) error {
+func (c *Conn) removeClone(ctx context.Context, ioctx *rados.IOContext, parent core.VolumeSpec, name string) error {
 	img, err := rbd.OpenImageReadOnly(ioctx, name, rbd.NoSnapshot)
 	if errors.Is(err, rbd.ErrNotFound) { // its creation or an earlier call may have been interrupted
 		if err := removeDanglingName(ioctx, name); err != nil {
@@ -97,6 +97,11 @@ func removeClone(ioctx *rados.IOContext, parent core.VolumeSpec, name string) er
 	}
 	if !ours {
 		return fail(fault.CodeImageExists, "image %s/%s is not a clone of %s, so keepone does not touch it: rename or remove it", parent.Pool, name, parent.Name())
+	}
+	clone := parent
+	clone.Image = name
+	if err := c.CutOffDeadOwner(ctx, clone); err != nil && !fault.HasCode(err, fault.CodeImageMissing) {
+		return err
 	}
 	if err := rbd.RemoveImage(ioctx, name); err != nil && errno(err) != unix.ENOENT {
 		return classify(err, "remove clone "+name)

@@ -75,6 +75,11 @@ func (i *Image) Clients(context.Context) (takeover.Clients, error) {
 	for _, o := range owners {
 		c.Owners = append(c.Owners, normalizeAddress(o.Owner))
 	}
+	if len(c.Owners) > 0 {
+		if c.Job, err = readJobClient(i.img); err != nil {
+			return c, err
+		}
+	}
 	c.Watchers, err = watchers(i.img, i.self)
 	return c, err
 }

@@ -66,6 +66,9 @@ func (c *Conn) Remove(volume core.VolumeSpec) error {
 	if err != nil {
 		return err
 	}
+	if err := c.CutOffDeadOwner(context.Background(), volume); err != nil { // each of its requests has a timeout
+		return err
+	}
 	img, err := c.open(volume, true)
 	if err != nil {
 		return err

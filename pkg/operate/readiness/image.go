@@ -38,6 +38,9 @@ func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) st
 	}
 	service := state.Services[svc.Name]
 	for _, owner := range image.Owners {
+		if owner == image.JobClient && !slices.Contains(image.Watchers, owner) {
+			continue // the job was interrupted, and a start cuts it off
+		}
 		if !inCluster(owner, state) {
 			return fmt.Sprintf("image %s is locked by %s, which is not in this cluster: stop the client there, or run `keepone volume claim %s`", name, owner, svc.Name)
 		}

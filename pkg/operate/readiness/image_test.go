@@ -47,6 +47,9 @@ func TestImageProblem(t *testing.T) {
 		"adoption undone":        {worker.Image{Size: 1, Making: begun, Adoption: worker.AdoptionUndone}, free, "`rbd rm rbd/one`"},
 		"incomplete, lock left":  {worker.Image{Size: 1, Making: begun, Owners: member}, free, "is incomplete"},
 		"locked without a grant": {worker.Image{Size: 1, Owners: member}, free, "no node holds the service"},
+		"copied by a job":        {worker.Image{Size: 1, Owners: member, Watchers: member, JobClient: member[0]}, free, "wait for a volume job"},
+		"job was interrupted":    {worker.Image{Size: 1, Owners: member, JobClient: member[0]}, free, ""},
+		"mapped after a job":     {worker.Image{Size: 1, Owners: member, JobClient: outsider[0]}, free, "keepone volume claim one"},
 		"left mapped":            {worker.Image{Size: 1, Owners: member}, free, "keepone volume claim one"},
 		"locked by an outsider":  {worker.Image{Size: 1, Owners: outsider}, free, "is locked by 10.9.9.9:0/7, which is not in this cluster"},
 	} {
