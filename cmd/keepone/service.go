@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -96,10 +97,11 @@ func serviceStopCommand(c *console.Console) *cobra.Command {
 // directory: no daemon, no quorum, no Ceph (I7).
 func stopLocal(ctx context.Context, c *console.Console, service core.ServiceName) error {
 	node, damaged := c.NodeSettingsOrDefaults()
+	jobErr := removeKilledJob(ctx, c, node.RunDir, service) // I7: its error does not prevent the stop
 	record, err := confirmedRun(ctx, c, node.RunDir, service)
 	if errors.Is(err, fs.ErrNotExist) {
-		if damaged != nil {
-			return damaged
+		if err := errors.Join(damaged, jobErr); err != nil {
+			return err
 		}
 		c.Printf("Done: %s was not started on this node since it booted.\n", service)
 		return nil
@@ -108,7 +110,26 @@ func stopLocal(ctx context.Context, c *console.Console, service core.ServiceName
 		return err
 	}
 	result := release.Stop(ctx, node.RunDir, record, release.Options{Reason: "stopped by an operator on this node", ShutdownTimeout: record.ShutdownTimeout})
-	return printStopResult(c, service, result)
+	return errors.Join(printStopResult(c, service, result), jobErr)
+}
+
+// killedJobTimeout is the timeout for the unmount of what a killed job has left. It delays the stop of a run.
+const killedJobTimeout = 5 * time.Second
+
+// removeKilledJob removes the mounts of an interrupted `volume create`, `adopt` or `leave`.
+func removeKilledJob(ctx context.Context, c *console.Console, runDir string, service core.ServiceName) error {
+	ctx, cancel := context.WithTimeout(ctx, killedJobTimeout)
+	defer cancel()
+	found, err := release.RemoveKilledJob(ctx, release.Dir(runDir, service))
+	switch {
+	case errors.Is(err, release.ErrJobRuns):
+		c.Notice("A job is filling or copying the volume of %s on this node, and continues.", service)
+	case err != nil:
+		return fmt.Errorf("%w: %w", console.ErrFailed, err)
+	case found:
+		c.Printf("The mounts of an interrupted job are removed.\n")
+	}
+	return nil
 }
 
 // confirmedRun asks for confirmation and returns the record of the service's current run. It reads

@@ -184,7 +184,7 @@ func TestCreateWithoutEnd(t *testing.T) {
 	v, run := spec(), t.TempDir()
 	job := volume.Job{
 		Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: v, RunDir: run},
-		Create: &volume.CreateJob{Size: 64 << 20, From: source}, Limit: 5 * time.Second,
+		Create: &volume.CreateJob{Size: 64 << 20, From: source}, StallLimit: 5 * time.Second,
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()

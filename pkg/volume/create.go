@@ -44,8 +44,8 @@ type Mounted struct {
 }
 
 const (
-	// volumeTimeout is the timeout for the making of a volume: a front-end of some GiB is unpacked on slow disks.
-	volumeTimeout = 30 * time.Minute
+	// stallTimeout is how long a job that fills or copies a volume may make no progress. It outlasts the restart of a Ceph node.
+	stallTimeout = 10 * time.Minute
 	// completeTimeout is the timeout for the wait for the last client of an image that an adoption has filled.
 	// Ceph lists a dead one for half a minute.
 	completeTimeout = 40 * time.Second
@@ -117,7 +117,7 @@ func (s *Server) jobOfStopped(state *core.State, name core.ServiceName) (Job, er
 			Mount:  filepath.Join(s.Jobs.Mounts, string(name)),
 			RunDir: release.Dir(s.Jobs.RunDir, name),
 		},
-		Limit: volumeTimeout, Epoch: state.Services[name].Epoch + 1, NodeNumber: s.nodeNumber(state, spec.Volume),
+		StallLimit: stallTimeout, Epoch: state.Services[name].Epoch + 1, NodeNumber: s.nodeNumber(state, spec.Volume),
 	}, nil
 }
 
@@ -147,7 +147,7 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 		job.Claim = &ClaimJob{Epoch: service.Epoch + 1}
 		job.BeforeChange = s.turnBack(request.Service, core.TurnClaim)
 	case request.Adoption != "" && request.Size > 0:
-		job.Fill, job.Limit = &FillJob{Adoption: request.Adoption, Size: request.Size}, 0 // the copy of a front-end may take a day
+		job.Fill = &FillJob{Adoption: request.Adoption, Size: request.Size}
 	case request.Adoption != "":
 		job.Complete, job.Limit = &CompleteJob{Adoption: request.Adoption, Undone: request.Undone}, completeTimeout
 	case request.Restore != nil:
@@ -155,7 +155,7 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 		if err != nil {
 			return job, err
 		}
-		job.Restore, job.Limit = &backup.Wanted{From: from, Service: request.Service, At: request.At}, 0 // takes as long as the copy
+		job.Restore = &backup.Wanted{From: from, Service: request.Service, At: request.At}
 		job.BeforeChange = s.turnBack(request.Service, core.TurnRestore)
 	default:
 		job.Create = &CreateJob{Size: request.Size, From: request.From}

@@ -48,7 +48,7 @@ func TestVolumeJob(t *testing.T) {
 			switch {
 			case err != nil:
 				got = err.Error()
-			case job.Create != nil:
+			case job.Create != nil && job.Limit == 0 && job.StallLimit > 0:
 				got = "create"
 			case job.Claim != nil:
 				got = "claim"

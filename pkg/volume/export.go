@@ -38,7 +38,7 @@ const (
 	ExportedConfig = "config.new"
 )
 
-// ExportJob copies the files of a volume. It has no timeout, because it takes as long as the copy.
+// ExportJob copies the files of a volume.
 type ExportJob struct {
 	Service core.ServiceSpec
 	Dir     string
@@ -64,7 +64,7 @@ func (s *Server) export(ctx context.Context, c requests.Caller, request ExportRe
 		what = "retire its volume, because the container has moved to " + request.Dir
 		job.Complete, job.Limit = &CompleteJob{Left: &request.Copy}, completeTimeout
 	} else {
-		job.Export, job.Limit = &ExportJob{Service: *state.Spec.Service(request.Service), Dir: request.Dir, Copy: request.Copy}, 0
+		job.Export = &ExportJob{Service: *state.Spec.Service(request.Service), Dir: request.Dir, Copy: request.Copy}
 	}
 	return requests.Detach(ctx, s.Server, requests.NewProgress(ctx, send).Say, func(ctx context.Context, say func(string)) (struct{}, error) {
 		// The operation also keeps two nodes from retiring the volume at once.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -82,7 +83,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 	}
 	defer growing.End()
 	job := Job{
-		Volume: worker.Volume{Ceph: s.Jobs.Ceph, Spec: spec.Volume},
+		Volume: worker.Volume{Ceph: s.Jobs.Ceph, Spec: spec.Volume, RunDir: release.Dir(s.Jobs.RunDir, request.Service)},
 		Grow:   &GrowJob{Size: request.Size, More: request.More, Run: s.Jobs.RunDir, Service: request.Service},
 		Limit:  growTimeout, Epoch: state.Services[request.Service].Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
 	}

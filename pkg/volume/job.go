@@ -37,8 +37,10 @@ type Job struct {
 	Export   *ExportJob     `json:",omitempty"`
 	Grow     *GrowJob       `json:",omitempty"`
 	Snapshot *SnapshotJob   `json:",omitempty"`
-	Limit    time.Duration
-	Epoch    core.Epoch `json:",omitempty"` // of its key on a LUN: the one after the newest grant
+	Limit    time.Duration  // timeout of the whole job; 0: none
+	// StallLimit is how long the job may make no progress; 0: for any time.
+	StallLimit time.Duration `json:",omitempty"`
+	Epoch      core.Epoch    `json:",omitempty"` // of its key on a LUN: the one after the newest grant
 	// NodeNumber makes its key on a LUN unique in the cluster.
 	NodeNumber int `json:",omitempty"`
 	// BeforeChange is called when a restore or a claim has passed its checks. The job waits for it, and is canceled

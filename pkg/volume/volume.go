@@ -44,7 +44,7 @@ func Register(d *feature.Daemon) {
 	s.Handle()
 	use := &usage{runDir: d.File.RunDir, log: d.Log}
 	snapshots := &snapshotKeeper{Self: s.Node, State: s.Cluster.State, Volumes: s, Log: d.Log}
-	d.Loops = append(d.Loops, use.watch, s.thaw)
+	d.Loops = append(d.Loops, use.watch, s.thaw, s.removeKilledJobs)
 	watchShares(d, s.Cluster.State)
 	confinement.Register(d)
 	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctorBackups})

@@ -102,7 +102,8 @@ func (a *App) holds(state core.State) (holds []core.Target, words map[core.Servi
 	add := func(name core.ServiceName, l release.Leftover) {
 		g := state.Services[name].Grant
 		isGrantedHere := g != nil && g.BootID == a.instance
-		if !isGrantedHere || g.Phase == core.PhaseReleasing || g.Phase == core.PhaseContained {
+		shouldBeGone := !isGrantedHere || g.Phase == core.PhaseReleasing || g.Phase == core.PhaseContained
+		if shouldBeGone && l.Kind != release.LeftoverJob {
 			words = describeLeftover(words, name, l)
 		}
 		if !seen[name] {

@@ -65,7 +65,7 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 // needlessly interrupt the node's VMs.
 func (b builder) waitForLeftovers(service core.ServiceName) string {
 	if b.state.Services[service].Epoch == 0 { // it has never started, so a job has mounted its volume
-		return "wait if `keepone adopt` or `keepone volume create` is running on that node. Repeat an interrupted `keepone adopt` there"
+		return "stop the programs that use the mount, which an interrupted `keepone adopt` or `keepone volume create` has left"
 	}
 	if spec := b.state.Spec.Service(service); spec != nil && len(spec.Shares) > 0 {
 		return "wait a few seconds. If a share does not respond, repair that first: processes that use it exit when its server is back"
@@ -87,7 +87,8 @@ func (b builder) notEligibleReason(name core.NodeName) string {
 		return ""
 	}
 	for _, spec := range b.state.Spec.Services {
-		if !b.state.Spec.MayHold(name, spec.Name) || len(v.Report.Leftovers[spec.Name]) > 0 || b.holds(name, spec.Name) {
+		isPresent := slices.ContainsFunc(v.Report.Holds, func(t core.Target) bool { return t.Service == spec.Name })
+		if !b.state.Spec.MayHold(name, spec.Name) || isPresent || b.holds(name, spec.Name) {
 			continue
 		}
 		_, vetoes := core.Candidates(b.state, b.facts.View, b.facts.Now, spec.Name, "")

@@ -12,15 +12,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/bootfiles"
 	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
-
-// installTimeout is the timeout for the installation of about 100 packages over a slow line.
-const installTimeout = 30 * time.Minute
 
 // included are the packages that a front-end needs before those of OpenNebula can be installed.
 var included = []string{
@@ -49,10 +45,8 @@ type Container struct {
 	ResolvConf string // see ResolvConf
 }
 
-// Make installs the container in dir, as config and rootfs. dir must be empty.
+// Make installs the container in dir, as config and rootfs. dir must be empty. It has no timeout of its own.
 func Make(ctx context.Context, dir string, c Container) error {
-	ctx, cancel := context.WithTimeout(ctx, installTimeout)
-	defer cancel()
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
 		return errors.New("the program mmdebstrap is missing on this node: run `apt install mmdebstrap`")
 	}

@@ -34,6 +34,7 @@ const (
 	LeftoverMount   LeftoverKind = "mount"
 	LeftoverFuse    LeftoverKind = "fuse"
 	LeftoverDevice  LeftoverKind = "device"
+	LeftoverJob     LeftoverKind = "job"     // a mount of a job that is alive, and will remove it
 	LeftoverUnknown LeftoverKind = "unknown" // something could not be read
 )
 
@@ -119,11 +120,13 @@ func (h *host) findMounts(at Paths, add leftoverFunc) {
 				add(serviceInPath(m.Path, at.Volumes), LeftoverDevice, m.Source)
 			}
 		case m.Path != services && m.Under(services):
-			kind := LeftoverFuse
-			if m.Major != 0 {
+			service, kind := serviceInPath(m.Path, services), LeftoverFuse
+			if isOfRunningJob(m, Dir(at.RunDir, service)) {
+				kind = LeftoverJob
+			} else if m.Major != 0 {
 				kind = LeftoverMount
 			}
-			add(serviceInPath(m.Path, services), kind, m.Path)
+			add(service, kind, m.Path)
 		}
 	}
 }

@@ -46,10 +46,14 @@ func TestNodeAfterBoot(t *testing.T) {
 			snapshot.State.Spec.Services[0].Shares = []core.ShareSpec{{Mount: "/mnt/one", Source: "nas:/one", Path: "/var/lib/one/datastores"}}
 			b.Report.Holds, b.Report.Leftovers = []core.Target{{Service: "front"}}, map[core.ServiceName]string{"front": "processes"}
 		}, "a part of front is left on this node: processes", "If a share does not respond, repair that first"},
-		"an adoption has mounted the volume": {func(snapshot *op.Snapshot, b *core.NodeView) {
+		"an interrupted adoption has left a mount": {func(snapshot *op.Snapshot, b *core.NodeView) {
 			snapshot.State.Services["front"] = core.Service{Name: "front", Stopped: true}
 			b.Report.Holds, b.Report.Leftovers = []core.Target{{Service: "front"}}, map[core.ServiceName]string{"front": "mount /run/adopt-lun"}
-		}, "a part of front is left on this node: mount /run/adopt-lun", "Repeat an interrupted `keepone adopt`"},
+		}, "a part of front is left on this node: mount /run/adopt-lun", "stop the programs that use the mount"},
+		"a job runs after a boot": {func(snapshot *op.Snapshot, b *core.NodeView) {
+			boot(snapshot, time.Second)
+			b.Report.Holds = []core.Target{{Service: "front"}}
+		}, "", ""},
 		"it hangs": {func(_ *op.Snapshot, b *core.NodeView) { b.Stuck = []core.ServiceName{"front"} }, "front can't be stopped on this node", "only a reboot helps"},
 	} {
 		snapshot := reporttest.Healthy()

@@ -18,12 +18,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
 )
 
-// exportTimeout is far more than the copy of a front-end with its datastores takes.
-const exportTimeout = 24 * time.Hour
+// localTimeout is the timeout for the flush of the copy to the node's disk, which may have a fifth of the node's memory to write.
+const localTimeout = 6 * time.Hour
 
 // exportImage copies the files of an image while it holds the image's lock.
 func exportImage(ctx context.Context, v worker.Volume, order volume.ExportJob, step func(string, ...any)) error {
@@ -39,6 +42,9 @@ func exportImage(ctx context.Context, v worker.Volume, order volume.ExportJob, s
 	if err := checkExportable(v, order.Copy, seen.Making, seen.Adoption, seen.Rollback); err != nil {
 		return err
 	}
+	if err := control.CutOffDeadOwner(ctx, v.Spec); err != nil {
+		return err
+	}
 	data, err := rbd.Data(v.Ceph)
 	if err != nil {
 		return err
@@ -47,7 +53,11 @@ func exportImage(ctx context.Context, v worker.Volume, order volume.ExportJob, s
 	if err != nil {
 		return err
 	}
-	if err = holder.Lock(ctx); err == nil {
+	err = data.CatchUp(ctx, control)
+	if err == nil {
+		err = takeover.Acquire(ctx, holder, seen.Epoch, func(context.Context) error { return holder.MarkAsJob() })
+	}
+	if err == nil {
 		const isNew = false
 		err = useVolume(ctx, v, holder, isNew, step, func(mount string) error { return exportFiles(ctx, mount, order, step) })
 	}
@@ -56,7 +66,7 @@ func exportImage(ctx context.Context, v worker.Volume, order volume.ExportJob, s
 
 // export copies the files of a LUN while it holds the reservation.
 func (j lunJob) export(ctx context.Context) error {
-	if err := errors.Join(os.MkdirAll(j.Volume.RunDir, 0o700), j.borrow(ctx)); err != nil {
+	if err := j.borrow(ctx); err != nil {
 		return err
 	}
 	h, err := j.exportableHeader(ctx, j.Export.Copy)
@@ -65,7 +75,7 @@ func (j lunJob) export(ctx context.Context) error {
 	}
 	device, err := j.attachChecked(ctx, *h)
 	if err == nil {
-		err = mounted(ctx, device, j.adoptionDir(), j.Volume.Spec.FS, func(mount string) error { return exportFiles(ctx, mount, *j.Export, j.step) })
+		err = mounted(ctx, device, j.mountDir(), j.Volume.Spec.FS, j.step, func(mount string) error { return exportFiles(ctx, mount, *j.Export, j.step) })
 	}
 	return errors.Join(err, lun.Remove(context.WithoutCancel(ctx), j.unit.JobDevice()))
 }
@@ -106,7 +116,8 @@ func exportFiles(ctx context.Context, mount string, order volume.ExportJob, step
 		return err
 	}
 	root, configFile := filepath.Join(order.Dir, volume.ExportedRoot), filepath.Join(order.Dir, volume.ExportedConfig)
-	if err := errors.Join(os.RemoveAll(configFile), os.RemoveAll(root)); err != nil {
+	removeCopy := func() error { return errors.Join(os.RemoveAll(configFile), os.RemoveAll(root)) }
+	if err := progress.Unwatched(ctx, removeCopy); err != nil {
 		return fmt.Errorf("remove an earlier copy: %w", err)
 	}
 	source, err := blockfs.UsageOf(ctx, mount)
@@ -114,14 +125,22 @@ func exportFiles(ctx context.Context, mount string, order volume.ExportJob, step
 		return err
 	}
 	step("copy %s to %s", terminal.Size(source.Used), root)
-	ctx, cancel := context.WithTimeout(ctx, exportTimeout)
-	defer cancel()
-	// With --preserve=xattr, cp fails if it can't copy an attribute, such as the capabilities of a program.
-	if _, err := drive.Run(ctx, "cp", "--archive", "--preserve=xattr", "--no-target-directory", filepath.Join(mount, "rootfs"), root); err != nil {
-		return errors.Join(fmt.Errorf("copy the container: %w", err), os.RemoveAll(root)) // it may have filled the node's disk
+	report := func(t progress.Traffic) {
+		step("%s of about %s copied", terminal.Size(min(t.Read, source.Used)), terminal.Size(source.Used))
 	}
-	if err := syncMount(root); err != nil {
-		return fmt.Errorf("flush %s: %w", root, err)
+	err = progress.Follow(mount, report, func() error {
+		// With --preserve=xattr, cp fails if it can't copy an attribute, such as the capabilities of a program.
+		_, err := drive.RunDependent(ctx, "cp", "--archive", "--preserve=xattr", "--no-target-directory", filepath.Join(mount, "rootfs"), root)
+		return err
+	})
+	if err != nil {
+		return errors.Join(fmt.Errorf("copy the container: %w", err), removeCopy()) // it may have filled the node's disk
+	}
+	step("flush the copy")
+	ctx, cancel := context.WithTimeout(ctx, localTimeout)
+	defer cancel()
+	if err := progress.Unwatched(ctx, func() error { return release.SyncJobMount(ctx, root) }); err != nil {
+		return err
 	}
 	return atomicfile.Write(configFile, []byte(config), 0o640)
 }

@@ -16,29 +16,38 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
 )
 
-const (
-	// writeBackTimeout is the timeout for the unmount after an adoption. Up to a fifth of the node's memory may
-	// still be dirty.
-	writeBackTimeout = 10 * time.Minute
-	// leaveTimeout is how long the last client of an adoption may take to unmount before it is cut off.
-	leaveTimeout = 10 * time.Second
-)
+// leaveTimeout is how long the last client of an adoption may take to unmount before it is cut off.
+const leaveTimeout = 10 * time.Second
+
+// lendMount runs a job that passes its mount to the caller, who closes in when it has finished. That cancels the job only until
+// the volume is mounted. Afterwards the job has to write back the caller's data.
+func lendMount(ctx context.Context, in io.Reader, report jobReporter, job func(ctx context.Context, lend func(mount string) error) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	caller, hangUp := context.WithCancel(ctx)
+	keepJob := context.AfterFunc(caller, cancel)
+	go func() { // returns with the caller
+		_, _ = io.Copy(io.Discard, in)
+		hangUp()
+	}()
+	return job(ctx, func(mount string) error {
+		keepJob()
+		report(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
+		return progress.Unwatched(ctx, func() error {
+			<-caller.Done()
+			return lxc.FitConfig(mount) // the command line has written the config, and can't ask LXC
+		})
+	})
+}
 
 // fillUntil keeps the image of an adoption mounted until the caller closes in.
 func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.FillJob, report jobReporter) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() { // returns with the caller
-		_, _ = io.Copy(io.Discard, in)
-		cancel()
-	}()
-	return runWithin(ctx, v, writeBackTimeout, func(ctx context.Context, v worker.Volume) error {
-		return fillVolume(ctx, v, order, report.step, func(mount string) error {
-			report(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
-			<-ctx.Done()
-			return lxc.FitConfig(mount) // the command line has written the config, and can't ask LXC
+	return lendMount(ctx, in, report, func(ctx context.Context, lend func(string) error) error {
+		return runWithin(ctx, v, shutdownTimeout, func(ctx context.Context, v worker.Volume) error {
+			return fillVolume(ctx, v, order, report.step, lend)
 		})
 	})
 }
@@ -135,15 +144,15 @@ func completeVolume(ctx context.Context, v worker.Volume, order volume.CompleteJ
 			if err := checkExportable(v, *order.Left, seen.Making, seen.Adoption, seen.Rollback); err != nil {
 				return err
 			}
-			return onImage(control, v.Spec, func(img *rbd.Image) error { return img.MarkLeft(order.Left.ID) })
+			return onImage(ctx, control, v.Spec, func(img *rbd.Image) error { return img.MarkLeft(order.Left.ID) })
 		case order.Undone:
-			return onImage(control, v.Spec, (*rbd.Image).Retire)
+			return onImage(ctx, control, v.Spec, (*rbd.Image).Retire)
 		case seen.Making == "": // by an earlier attempt
 			return nil
 		case seen.Adoption != order.Adoption:
 			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete, and this adoption has not filled it", v.Spec.Name())}
 		case len(seen.Watchers) == 0:
-			return onImage(control, v.Spec, (*rbd.Image).Complete)
+			return onImage(ctx, control, v.Spec, (*rbd.Image).Complete)
 		}
 		select {
 		case <-ctx.Done():
@@ -153,8 +162,11 @@ func completeVolume(ctx context.Context, v worker.Volume, order volume.CompleteJ
 	}
 }
 
-// onImage opens the image for one change.
-func onImage(control *rbd.Conn, spec core.VolumeSpec, change func(*rbd.Image) error) error {
+// onImage opens the image for one change, for which librbd takes the lock.
+func onImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, change func(*rbd.Image) error) error {
+	if err := control.CutOffDeadOwner(ctx, spec); err != nil {
+		return err
+	}
 	img, err := control.Open(spec)
 	if err != nil {
 		return err

@@ -18,7 +18,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
-	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -38,6 +37,13 @@ type lunJob struct {
 
 func (lunBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, report jobReporter) (last volume.JobProgress, err error) {
 	err = withLUN(ctx, job.Volume.Spec, func(u *lun.Unit) (err error) {
+		if job.Snapshot == nil { // all others may borrow the LUN, which must not be mounted by a killed job then
+			unlock, err := lockJob(ctx, job.Volume)
+			if err != nil {
+				return err
+			}
+			defer unlock()
+		}
 		u.NodeNumber = job.NodeNumber
 		j := lunJob{Job: job, unit: u, step: report.step, awaitGo: report.awaitGo(in)}
 		switch {
@@ -67,9 +73,6 @@ func (lunBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, 
 
 // borrow gives this node the reservation while the service is stopped.
 func (j lunJob) borrow(ctx context.Context) error {
-	if err := j.unmountAdoption(ctx); err != nil {
-		return err
-	}
 	storage, err := j.unit.Storage(ctx)
 	if err != nil {
 		return err
@@ -172,43 +175,18 @@ func (j lunJob) create(ctx context.Context) error {
 		return err
 	}
 	return j.fill(ctx, size, func(device string) error {
-		j.step("create file system %s", fs)
-		if err := errors.Join(os.MkdirAll(j.Volume.RunDir, 0o700), blockfs.Format(ctx, device, fs)); err != nil {
+		const isNew = true
+		if err := prepareFileSystem(ctx, device, fs, isNew, j.step); err != nil {
 			return err
 		}
-		return mounted(ctx, device, filepath.Join(j.Volume.RunDir, "create-lun"), fs, func(mount string) (err error) {
-			if order.Debian != nil {
-				err = installDebian(ctx, *order.Debian, mount, j.step)
-			} else {
-				j.step("unpack %s", order.From)
-				err = unpack(ctx, order.From, mount)
-			}
-			return errors.Join(err, syncMount(mount))
-		})
+		if err := mounted(ctx, device, j.mountDir(), fs, j.step, func(mount string) error { return fillMount(ctx, order, mount, j.step) }); err != nil {
+			return err
+		}
+		return ctx.Err() // I8: the data may not have been written back
 	})
 }
 
-// mounted calls use while the device is mounted below dir.
-func mounted(ctx context.Context, device, dir, fs string, use func(mount string) error) error {
-	defer removeEmpty(dir, "mnt")
-	mount := filepath.Join(dir, "mnt")
-	err := blockfs.MountForUnpacking(ctx, device, mount, fs)
-	if err == nil {
-		err = use(mount)
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
-	defer cancel()
-	return errors.Join(err, activate.KernelDisk{}.Unmount(ctx, mount), blockfs.Unmount(ctx, dir)) // the mount has made dir one too
-}
-
-// syncMount returns the errors of writes, which an unmount does not.
-func syncMount(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
-}
+func (j lunJob) mountDir() string { return filepath.Join(j.Volume.RunDir, release.JobDirPrefix+"lun") }
 
 // deviceImage implements backup.Image on a device that has its final size, and was zeroed.
 type deviceImage struct {
@@ -271,7 +249,7 @@ func (j lunJob) restore(ctx context.Context) error {
 	return j.fill(ctx, size, func(device string) error {
 		j.step("restore %s from the backup of %s", terminal.Size(size), chain[len(chain)-1].Time.Format(time.RFC3339))
 		if !j.Volume.Spec.Thin { // a backup leaves zeros out
-			if err := zeroDevice(device, size); err != nil {
+			if err := withWriteReports(device, j.step, func() error { return zeroDevice(device, size) }); err != nil {
 				return err
 			}
 		}

@@ -104,7 +104,7 @@ func TestRestoreToLargeSectors(t *testing.T) {
 				return
 			}
 			if err == nil {
-				err = mounted(t.Context(), device, filepath.Join(t.TempDir(), "restored"), fs, func(string) error { return nil })
+				err = mounted(t.Context(), device, filepath.Join(t.TempDir(), "restored"), fs, t.Logf, func(string) error { return nil })
 			}
 			if err != nil {
 				t.Error(err)

@@ -164,7 +164,7 @@ func (lunBackend) runClone(ctx context.Context, r clone, v worker.Volume) (err e
 	if err != nil {
 		return err
 	}
-	return mounted(ctx, device, v.RunDir, v.Spec.FS, func(mount string) error { return r.keepRunning(ctx, mount) })
+	return mounted(ctx, device, v.RunDir, v.Spec.FS, r.step, func(mount string) error { return r.keepRunning(ctx, mount) })
 }
 
 func (r clone) restoreIntoThin(ctx context.Context) (device string, _ *rehearsal.Restored, err error) {
@@ -208,5 +208,5 @@ func restoreInto(ctx context.Context, device string, from backup.Source, chain [
 			said = time.Now()
 			step("%s of %s restored", terminal.Size(p.Bytes), terminal.Size(b.Size))
 		}
-	}), f.Sync(), f.Close())
+	}), withWriteReports(device, step, f.Sync), f.Close())
 }

@@ -18,9 +18,9 @@ import (
 type rbdBackend struct{}
 
 func (rbdBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, report jobReporter) (last volume.JobProgress, err error) {
+	grace := min(shutdownTimeout, cmp.Or(job.StallLimit, shutdownTimeout))
 	switch {
 	case job.Create != nil:
-		grace := min(shutdownTimeout, cmp.Or(job.Limit, shutdownTimeout))
 		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v worker.Volume) error {
 			return createVolume(ctx, v, *job.Create, report.step)
 		})
@@ -31,11 +31,13 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, 
 	case job.Complete != nil:
 		err = completeVolume(ctx, job.Volume, *job.Complete)
 	case job.Export != nil:
-		err = runWithin(ctx, job.Volume, shutdownTimeout, func(ctx context.Context, v worker.Volume) error {
+		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v worker.Volume) error {
 			return exportImage(ctx, v, *job.Export, report.step)
 		})
 	case job.Restore != nil:
-		err = restoreVolume(ctx, job.Volume, *job.Restore, report.awaitGo(in), report.step)
+		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v worker.Volume) error {
+			return restoreVolume(ctx, v, *job.Restore, report.awaitGo(in), report.step)
+		})
 	case job.Snapshot != nil:
 		last.Snapshots, err = snapshotVolume(ctx, job.Volume, *job.Snapshot, report.step)
 	case job.Grow != nil:

@@ -48,7 +48,7 @@ func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, aw
 		err = fillFromBackups(ctx, v, dir, chain, step)
 	}
 	if err != nil {
-		err = errors.Join(err, control.Remove(v.Spec))
+		err = errors.Join(err, removeImage(ctx, control, v.Spec))
 	}
 	return err
 }

@@ -14,24 +14,24 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
-	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
+	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
+	"github.com/keepone-ha/keepone/pkg/volume/internal/source"
 )
 
 // Helpers maps NAME in `keeponed helper NAME` to the helper process.
@@ -49,7 +49,7 @@ const (
 	// undoTimeout is the timeout for the clean-up after a volume job.
 	undoTimeout = 30 * time.Second
 	// shutdownTimeout is the timeout for the clean-up, the exit of a killed program, and the image's removal. The
-	// job's own timeout caps it.
+	// job's StallLimit caps it.
 	shutdownTimeout = undoTimeout + 15*time.Second
 )
 
@@ -84,62 +84,36 @@ func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		ctx, cancel = context.WithTimeout(ctx, job.Limit)
 		defer cancel()
 	}
+	if job.StallLimit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = progress.WithWatchdog(ctx, job.StallLimit)
+		defer cancel()
+	}
+	var printing sync.Mutex
 	out := json.NewEncoder(stdout)
-	report := func(p volume.JobProgress) { _ = out.Encode(p) } // the job continues without its caller
+	report := func(p volume.JobProgress) {
+		progress.Advance(ctx) // a job prints a line only when it has advanced
+		printing.Lock()
+		defer printing.Unlock()
+		_ = out.Encode(p) // the job continues without its caller
+	}
 	last, err := backendFor(job.Volume.Spec).runJob(ctx, job, in, report)
+	if err != nil && errors.Is(context.Cause(ctx), progress.ErrStalled) {
+		err = &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
+			"the job has made no progress for %s. Check the storage and the source of the data, and repeat the command. Details: %v",
+			phrase.DurationSetting(job.StallLimit), err)}
+	}
 	last.Done = err == nil
 	if err != nil {
 		last.Failure = worker.AsFailure(err)
 	}
+	printing.Lock() // a job that hangs may still print
+	defer printing.Unlock()
 	return out.Encode(last)
 }
 
 // watchTimeout is a little longer than Ceph lists a dead client as a watcher of the image.
 const watchTimeout = 35 * time.Second
-
-// runWithin runs a job in a directory of its own, and returns soon after ctx is done: Ceph's library waits
-// indefinitely for a full pool or a missing OSD. The image is incomplete then, and the next job removes or
-// continues it. end is how long the job may take to return after ctx is done.
-func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func(context.Context, worker.Volume) error) error {
-	if err := os.MkdirAll(v.RunDir, 0o700); err != nil {
-		return fmt.Errorf("create directory: %w", err)
-	}
-	dir, err := os.MkdirTemp(v.RunDir, "create-")
-	if err != nil {
-		return fmt.Errorf("create directory: %w", err)
-	}
-	v.RunDir = dir
-	ended := make(chan error, 1)
-	go func() { // returns with this process at the latest
-		err := job(ctx, v)
-		removeEmpty(dir, "mnt", "fuse")
-		ended <- err
-	}()
-	select {
-	case err := <-ended:
-		return err
-	case <-ctx.Done():
-	}
-	select {
-	case err := <-ended:
-		return err
-	case <-time.After(end):
-	}
-	forceUnmount(dir)
-	return &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
-		"Ceph did not accept the writes to image %s: check ceph status, and whether its pool is full or at its quota: ceph df. The image is incomplete; "+
-			"repeat the same command afterwards", v.Spec.Name())}
-}
-
-// forceUnmount releases what a hanging job has mounted. This process serves the image's file and waits for
-// it, so it can't end before the FUSE connection is aborted.
-func forceUnmount(dir string) {
-	const detach = unix.MNT_DETACH | unix.UMOUNT_NOFOLLOW
-	_ = unix.Unmount(filepath.Join(dir, "fuse"), detach|unix.MNT_FORCE)
-	_ = unix.Unmount(filepath.Join(dir, "mnt"), detach)
-	_ = unix.Unmount(dir, detach) // it is bind-mounted on itself
-	removeEmpty(dir, "mnt", "fuse")
-}
 
 // createVolume leaves a complete volume or, after a failure, no image. After a power cut the image
 // is marked as incomplete, and no node starts it.
@@ -160,7 +134,7 @@ func createVolume(ctx context.Context, v worker.Volume, order volume.CreateJob, 
 		err = fillImage(ctx, v, order, step)
 	}
 	if err != nil {
-		err = errors.Join(err, control.Remove(v.Spec))
+		err = errors.Join(err, removeImage(ctx, control, v.Spec))
 	}
 	return err
 }
@@ -182,7 +156,7 @@ func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, ste
 			return taken
 		case len(seen.Watchers) == 0: // with size 0 it was not even marked as incomplete
 			step("remove what is left of a job that began at %s", cmp.Or(seen.Making, "an unknown time"))
-			return errors.Join(control.Remove(spec), control.Create(spec))
+			return errors.Join(removeImage(ctx, control, spec), control.Create(spec))
 		case time.Now().After(end):
 			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf(
 				"image %s is being created by another job since %s, at %s: wait for that job", spec.Name(), seen.Making, strings.Join(seen.Watchers, ", "))}
@@ -196,6 +170,11 @@ func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, ste
 		case <-time.After(time.Second):
 		}
 	}
+}
+
+// removeImage removes an incomplete image. librbd reports no progress for that, but each of its requests has a timeout.
+func removeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec) error {
+	return progress.Unwatched(ctx, func() error { return control.Remove(spec) })
 }
 
 // checkUse refuses to fill an image that can't be written, for example because Ceph's configuration
@@ -223,13 +202,10 @@ func fillImage(ctx context.Context, v worker.Volume, order volume.CreateJob, ste
 		err = holder.Begin(order.Size)
 	}
 	if err == nil {
-		err = useVolume(ctx, v, holder, true, step, func(mount string) error {
-			if order.Debian != nil {
-				return installDebian(ctx, *order.Debian, mount, step)
-			}
-			step("unpack %s", order.From)
-			return unpack(ctx, order.From, mount)
-		})
+		err = useVolume(ctx, v, holder, true, step, func(mount string) error { return fillMount(ctx, order, mount, step) })
+	}
+	if err == nil {
+		err = ctx.Err() // I8: the data may not have been written back
 	}
 	if err == nil {
 		err = holder.Finish() // flushes and releases it
@@ -237,54 +213,18 @@ func fillImage(ctx context.Context, v worker.Volume, order volume.CreateJob, ste
 	return errors.Join(err, holder.Close())
 }
 
-// useVolume maps the image, creates its file system if it is new, mounts it and calls use. Afterwards
-// nothing of that is left on the node, and all data is in Ceph.
-func useVolume(ctx context.Context, v worker.Volume, holder *rbd.Holder, isNew bool, step func(string, ...any), use func(mount string) error) (err error) {
-	var undo []func(context.Context) error
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), undoTimeout)
-		defer cancel()
-		for i := len(undo) - 1; i >= 0; i-- {
-			err = errors.Join(err, undo[i](ctx))
+// fillMount puts the container into the new file system.
+func fillMount(ctx context.Context, order volume.CreateJob, mount string, step func(string, ...any)) error {
+	report := func(t progress.Traffic) {
+		step("the volume contains %s, and %s are written", terminal.Size(t.Used), terminal.Size(t.Written))
+	}
+	return progress.Follow(mount, report, func() error {
+		if order.Debian != nil {
+			return installDebian(ctx, *order.Debian, mount, step)
 		}
-	}()
-	dir := v.RunDir
-	// Must come before anything is mounted in it: a later bind mount would cover the image's file,
-	// which could not be unmounted then.
-	private, err := blockfs.MakePrivate(dir)
-	if private {
-		undo = append(undo, func(ctx context.Context) error { return blockfs.Unmount(ctx, dir) })
-	}
-	if err != nil {
-		return err
-	}
-	server, err := imagefs.Serve(filepath.Join(dir, "fuse"), holder)
-	if err != nil {
-		return err
-	}
-	undo = append(undo, func(ctx context.Context) error { return closeServer(ctx, server) })
-	loop, err := blockfs.Attach(ctx, server.Path())
-	if err != nil {
-		return err
-	}
-	undo = append(undo, func(ctx context.Context) error {
-		return errors.Join(loop.Release(), blockfs.Cleared(ctx, loop.Device, server.Path()))
+		step("unpack %s", order.From)
+		return source.Unpack(ctx, order.From, mount)
 	})
-	if isNew {
-		step("create file system %s", v.Spec.FS)
-		err = blockfs.Format(ctx, loop.Device, v.Spec.FS)
-	} else {
-		err = blockfs.Check(ctx, loop.Device, v.Spec.FS)
-	}
-	if err != nil {
-		return err
-	}
-	mount := filepath.Join(dir, "mnt")
-	undo = append(undo, func(ctx context.Context) error { return activate.KernelDisk{}.Unmount(ctx, mount) })
-	if err := blockfs.MountForUnpacking(ctx, loop.Device, mount, v.Spec.FS); err != nil {
-		return err
-	}
-	return use(mount)
 }
 
 // installDebian makes a new container in the volume.
@@ -298,53 +238,6 @@ func installDebian(ctx context.Context, order volume.NewDebian, mount string, st
 		return err
 	}
 	return lxc.FitConfig(mount)
-}
-
-// closeServer closes the image's file when all its data is in Ceph.
-func closeServer(ctx context.Context, server *imagefs.Server) error {
-	err := errors.Join(server.Unmount(ctx), server.Flush())
-	if server.Errors() > 0 {
-		err = errors.Join(err, fmt.Errorf("%d operations on the image failed", server.Errors()))
-	}
-	return err
-}
-
-// removeEmpty removes dir and the named entries in it if they are empty. It never removes a tree,
-// which may be a mount. A remaining directory does no harm.
-func removeEmpty(dir string, names ...string) {
-	for _, name := range names {
-		_ = os.Remove(filepath.Join(dir, name))
-	}
-	_ = os.Remove(dir)
-}
-
-// unpack copies the container's directory with owners, modes, links and extended attributes.
-func unpack(ctx context.Context, from, to string) error {
-	info, err := os.Stat(from)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", from, err)
-	}
-	argv := []string{
-		"tar", "--extract", "--file", from, "--directory", to,
-		"--numeric-owner", "--same-owner", "--preserve-permissions", "--xattrs", "--xattrs-include=*", "--acls",
-	}
-	if info.IsDir() {
-		argv = []string{"cp", "--archive", from + "/.", to}
-	}
-	if _, err := drive.Run(ctx, argv...); err != nil {
-		var ran *drive.Error
-		if errors.As(err, &ran) && strings.Contains(ran.Output, "No space left on device") {
-			return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
-		}
-		return fmt.Errorf("unpack %s: %w", from, err)
-	}
-	for _, name := range []string{"config", "rootfs"} {
-		if _, err := os.Stat(filepath.Join(to, name)); err != nil {
-			return &worker.Failure{Code: worker.CodeContainerConfig, Message: fmt.Sprintf(
-				"%s has no %s at its top level: it must contain the container's config and rootfs", from, name)}
-		}
-	}
-	return nil
 }
 
 // claimVolume cuts off every other client that owns or watches the image. The operator has

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -56,11 +57,24 @@ func Serve(dir string, dev Device) (*Server, error) {
 		return nil, fmt.Errorf("mount fuse at %s: %w", dir, err)
 	}
 	s.server = server
+	keepFromChildren()
 	go server.Serve()
 	if err := server.WaitMount(); err != nil {
 		return nil, fmt.Errorf("mount fuse at %s: %w", dir, err)
 	}
 	return s, nil
+}
+
+// keepFromChildren sets close-on-exec on the FUSE device, which go-fuse omits for a direct mount. A child that inherits it
+// would keep the connection alive after this process was killed, and every request would then hang.
+func keepFromChildren() {
+	links, _ := filepath.Glob("/proc/self/fd/*") // the pattern is valid
+	for _, link := range links {
+		target, _ := os.Readlink(link) // the descriptor may be closed by now
+		if fd, err := strconv.Atoi(filepath.Base(link)); err == nil && target == "/dev/fuse" {
+			unix.CloseOnExec(fd)
+		}
+	}
 }
 
 // Path is the file.
