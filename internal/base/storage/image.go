@@ -29,7 +29,7 @@ type Image struct {
 	// Copy: rbd-mirror writes to the image, or an operator demoted it. Ceph refuses all other
 	// writes.
 	Copy bool `json:",omitempty"`
-	// Problem is why no node can start from a LUN.
+	// Problem is why this node can't start from a LUN.
 	Problem string `json:",omitempty"`
 }
 

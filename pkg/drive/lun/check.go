@@ -86,12 +86,15 @@ func (u *Unit) Fits(size uint64) error {
 	return nil
 }
 
-// Inspect returns the state of the LUN, including the reason why no node can start from it. It also gives this
+// Inspect returns the state of the LUN, including the reason why this node can't start from it. It also gives this
 // node's devices the size of a volume that has grown, so that a failover does not depend on that.
 func (u *Unit) Inspect(ctx context.Context) (*storage.Image, error) {
 	h, problem := u.Volume(ctx)
 	if problem == nil {
 		problem = u.followGrowth(ctx, h.Size)
+	}
+	if problem == nil {
+		problem = u.checkLeftovers(h)
 	}
 	seen := &storage.Image{Size: cmp.Or(h.ThinSize, h.Size), Epoch: h.Epoch}
 	r, err := u.live[0].reservation()

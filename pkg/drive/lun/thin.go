@@ -150,6 +150,9 @@ func (t Thin) lvm(ctx context.Context, program string, args ...string) ([]byte, 
 
 // each runs commands until one fails.
 func (t Thin) each(ctx context.Context, commands ...[]string) error {
+	if err := t.removeUnfinished(ctx); err != nil {
+		return err
+	}
 	for _, c := range commands {
 		if _, err := t.lvm(ctx, c[0], c[1:]...); err != nil {
 			return err
@@ -195,7 +198,7 @@ func (t Thin) Activate(ctx context.Context) (string, error) { return t.activate(
 func (t Thin) Volume() (string, error) { return t.deviceOf(volumeName) }
 
 func (t Thin) activate(ctx context.Context, name string) (string, error) {
-	if _, err := t.lvm(ctx, "lvchange", "--activate", "y", "--ignoreactivationskip", t.path(name)); err != nil {
+	if err := t.each(ctx, []string{"lvchange", "--activate", "y", "--ignoreactivationskip", t.path(name)}); err != nil {
 		return "", err
 	}
 	return t.deviceOf(name)

@@ -15,9 +15,27 @@ import (
 // directory for a volume group.
 const leftoverPrefix = "keeponecut_"
 
-// isLeftover reports whether the device of a logical volume was cut off, so that no device is below it.
+// isLeftover reports whether the device of a logical volume was cut off, so that its table uses no other device.
 func (l layout) isLeftover(device string) bool {
-	return len(l.list(device, "slaves/*")) == 0
+	return len(l.list(device, "slaves/*")) == 0 && !l.lacksTable(device)
+}
+
+// lacksTable reports whether a device has never had an active table. LVM creates a device before it loads the table, so a
+// killed command can leave one.
+func (l layout) lacksTable(device string) bool { return l.read(device, "size") == "0" }
+
+// removeUnfinished removes the group's devices that have no table, because LVM would take them for active volumes. Nothing
+// can have written through them.
+func (t Thin) removeUnfinished(ctx context.Context) error {
+	for _, device := range t.u.list("", "dm-*") {
+		name := t.u.read(device, "dm/name")
+		if strings.HasPrefix(name, t.mapperName("")) && t.u.lacksTable(device) {
+			if err := t.u.dmsetup(ctx, name, "remove", "--retry"); err != nil {
+				return fmt.Errorf("remove the device %s, which an interrupted LVM command has left: %w", name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // leftovers returns the dm-N of the group's logical volumes that were cut off.
@@ -46,6 +64,14 @@ func (t Thin) renameLeftovers(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// checkLeftovers returns the error with which a start on this node would refuse the volume, or nil.
+func (u *Unit) checkLeftovers(h Header) error {
+	if h.Group == "" {
+		return nil
+	}
+	return Thin{u: u, header: h}.refuseLeftover(volumeName)
 }
 
 // refuseLeftover returns an error if a logical volume is a leftover. LVM must not load its table again, because the
