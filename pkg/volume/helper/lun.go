@@ -179,10 +179,11 @@ func (j lunJob) create(ctx context.Context) error {
 		if err := prepareFileSystem(ctx, device, fs, isNew, j.step); err != nil {
 			return err
 		}
-		if err := mounted(ctx, device, j.mountDir(), fs, j.step, func(mount string) error { return fillMount(ctx, order, mount, j.step) }); err != nil {
+		container := &newContainer{order: order, step: j.step}
+		if err := mounted(ctx, device, j.mountDir(), fs, j.step, func(mount string) error { return container.write(ctx, mount) }); err != nil {
 			return err
 		}
-		return ctx.Err() // I8: the data may not have been written back
+		return container.finish(ctx)
 	})
 }
 

@@ -201,11 +201,12 @@ func fillImage(ctx context.Context, v worker.Volume, order volume.CreateJob, ste
 	if err == nil {
 		err = holder.Begin(order.Size)
 	}
+	container := &newContainer{order: order, step: step}
 	if err == nil {
-		err = useVolume(ctx, v, holder, true, step, func(mount string) error { return fillMount(ctx, order, mount, step) })
+		err = useVolume(ctx, v, holder, true, step, func(mount string) error { return container.write(ctx, mount) })
 	}
 	if err == nil {
-		err = ctx.Err() // I8: the data may not have been written back
+		err = container.finish(ctx)
 	}
 	if err == nil {
 		err = holder.Finish() // flushes and releases it
@@ -213,18 +214,37 @@ func fillImage(ctx context.Context, v worker.Volume, order volume.CreateJob, ste
 	return errors.Join(err, holder.Close())
 }
 
-// fillMount puts the container into the new file system.
-func fillMount(ctx context.Context, order volume.CreateJob, mount string, step func(string, ...any)) error {
+// newContainer is the content of a new volume.
+type newContainer struct {
+	order    volume.CreateJob
+	step     func(string, ...any)
+	original source.Original
+}
+
+// write puts the container into the new file system.
+func (c *newContainer) write(ctx context.Context, mount string) error {
 	report := func(t progress.Traffic) {
-		step("the volume contains %s, and %s are written", terminal.Size(t.Used), terminal.Size(t.Written))
+		c.step("the volume contains %s, and %s are written", terminal.Size(t.Used), terminal.Size(t.Written))
 	}
-	return progress.Follow(mount, report, func() error {
-		if order.Debian != nil {
-			return installDebian(ctx, *order.Debian, mount, step)
+	return progress.Follow(mount, report, func() (err error) {
+		if c.order.Debian != nil {
+			return installDebian(ctx, *c.order.Debian, mount, c.step)
 		}
-		step("unpack %s", order.From)
-		return source.Unpack(ctx, order.From, mount)
+		c.step("unpack %s", c.order.From)
+		if err := source.Unpack(ctx, c.order.From, mount); err != nil {
+			return err
+		}
+		c.original, err = source.FindOriginal(mount, source.LXCPath)
+		return err
 	})
+}
+
+// finish is the last step before the unmounted volume is marked as complete.
+func (c *newContainer) finish(ctx context.Context) error {
+	if err := ctx.Err(); err != nil { // I8: the data may not have been written back
+		return err
+	}
+	return c.original.Disable(ctx, c.step) // I1
 }
 
 // installDebian makes a new container in the volume.

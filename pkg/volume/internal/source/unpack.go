@@ -32,6 +32,9 @@ func Unpack(ctx context.Context, from, to string) error {
 	if ran, is := errors.AsType[*drive.Error](err); is && strings.Contains(ran.Output, "No space left on device") {
 		return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
 	}
+	if err == nil {
+		err = restoreConfig(to)
+	}
 	if err != nil {
 		return fmt.Errorf("unpack %s: %w", from, err)
 	}
