@@ -130,6 +130,7 @@ func (d *departure) move(ctx context.Context, before op.Snapshot) error {
 			return fmt.Errorf("%w. The service keeps running. --keep-hooks skips this step", err)
 		}
 	}
+	isFirstAttempt := !d.has(".")
 	if err := d.prepareDirectory(); err != nil {
 		return err
 	}
@@ -138,6 +139,9 @@ func (d *departure) move(ctx context.Context, before op.Snapshot) error {
 		err = d.c.CallAndFollow(ctx, volume.MethodExport, d.request(), nil)
 	}
 	if err != nil {
+		if isFirstAttempt && ctx.Err() == nil { // after Ctrl-C the copy continues
+			d.removeUnusedDirectory()
+		}
 		return d.withWayBack(err, wasRunning)
 	}
 	if err := d.retire(ctx, epoch); err != nil {
@@ -169,6 +173,14 @@ func (d *departure) prepareDirectory() error {
 		return err
 	}
 	return errors.Join(atomicfile.Write(filepath.Join(d.dir, markFile), []byte(d.copyID+"\n"), 0o644), atomicfile.SyncDir(d.Path))
+}
+
+// removeUnusedDirectory undoes prepareDirectory unless a copy has begun. No volume may have been retired for its ID.
+func (d *departure) removeUnusedDirectory() {
+	if !d.has(volume.ExportedRoot) { // a directory that stays does no harm
+		_ = os.Remove(filepath.Join(d.dir, markFile))
+		_ = os.Remove(d.dir)
+	}
 }
 
 // stop returns the epoch of the service's last run, once the leader has confirmed that it is stopped. c prints the progress.
