@@ -44,7 +44,9 @@ func LevelOf(c Command) int {
 		return levelWebTokens
 	case TurnBack, Compared, NoteRollback:
 		return levelRollbackRecords
-	case BeginOperation, RenewOperation, EndOperation:
+	case BeginOperation:
+		return max(levelOperations, levelIf(c.OperationKind == OperationLeave, levelSafeDefaults))
+	case RenewOperation, EndOperation:
 		return levelOperations
 	case SetRow:
 		return levelTables

@@ -20,6 +20,7 @@ const (
 	OperationRehearsal OperationKind = "rehearsal" // in a clone of a snapshot
 	OperationRestore   OperationKind = "restore"   // the volume is created, also from a backup
 	OperationAdoption  OperationKind = "adoption"  // the volume is filled from another machine
+	OperationLeave     OperationKind = "leave"     // the volume is copied into a plain container, or retired
 	OperationMove      OperationKind = "move"      // a switchover, a failover drill or a restart
 	OperationDrain     OperationKind = "drain"     // of the node that runs the service
 )
@@ -30,11 +31,11 @@ const (
 var excluded = map[OperationKind][]OperationKind{
 	OperationRollback: {
 		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore,
-		OperationAdoption, OperationMove,
+		OperationAdoption, OperationLeave, OperationMove,
 	},
 	OperationUpgrade: {
 		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationRehearsal, OperationRestore,
-		OperationAdoption, OperationMove,
+		OperationAdoption, OperationLeave, OperationMove,
 	},
 	OperationSnapshot:  {OperationRollback, OperationRestore, OperationAdoption},
 	OperationBackup:    {OperationRestore, OperationAdoption},
@@ -42,12 +43,13 @@ var excluded = map[OperationKind][]OperationKind{
 	OperationRehearsal: {OperationRestore, OperationAdoption},
 	OperationRestore: {
 		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore,
-		OperationAdoption,
+		OperationAdoption, OperationLeave,
 	},
 	OperationAdoption: {
 		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore,
-		OperationAdoption,
+		OperationAdoption, OperationLeave,
 	},
+	OperationLeave: {OperationRestore, OperationAdoption, OperationLeave},
 	OperationMove:  {OperationRollback, OperationUpgrade, OperationRestore, OperationAdoption},
 	OperationDrain: {OperationRollback},
 }
@@ -56,7 +58,7 @@ var excluded = map[OperationKind][]OperationKind{
 func OperationKinds() []OperationKind {
 	return []OperationKind{
 		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore,
-		OperationAdoption, OperationMove, OperationDrain,
+		OperationAdoption, OperationLeave, OperationMove, OperationDrain,
 	}
 }
 
@@ -76,6 +78,7 @@ func (k OperationKind) progress() string {
 		OperationRehearsal: "is used by a rehearsal",
 		OperationRestore:   "is getting its volume",
 		OperationAdoption:  "is being adopted",
+		OperationLeave:     "is leaving keepone",
 		OperationMove:      "is being moved or restarted",
 		OperationDrain:     "is on a drained node",
 	}[k]
@@ -319,8 +322,8 @@ func (RenewOperation) Kind() string { return "RenewOperation" }
 func (EndOperation) Kind() string { return "EndOperation" }
 
 func (c BeginOperation) apply(n *nextState) error {
-	if n.Level < levelOperations {
-		return ErrLevel // a member of an older version does not know the command
+	if n.Level < LevelOf(c) {
+		return ErrLevel // a member of an older version does not know the command, or its kind
 	}
 	node, member := n.Nodes[c.Node]
 	switch {

@@ -37,9 +37,9 @@ func begin(kind OperationKind, token, within string) BeginOperation {
 // TestOperationsExclude: each pair of operations that are recorded follows the table. Another service is
 // not concerned, and what ends or is a part of the running one does not exclude.
 func TestOperationsExclude(t *testing.T) {
-	for _, running := range OperationKinds()[:8] {
+	for _, running := range OperationKinds()[:9] {
 		s := testState(t, begin(running, "1", ""))
-		for _, next := range OperationKinds()[:8] {
+		for _, next := range OperationKinds()[:9] {
 			_, err := Apply(s, Entry{Command: begin(next, "2", "")})
 			if may := next.MayBegin(running); may != (err == nil) || !may && !errors.Is(err, ErrRefused) {
 				t.Errorf("%s during %s: %v", next, running, err)
@@ -125,7 +125,7 @@ func TestRestoreAfterUnfinishedRollback(t *testing.T) {
 			svc.Stopped, svc.Grant = true, nil
 		}
 		s.Services["one"] = svc
-		for _, kind := range OperationKinds()[:8] {
+		for _, kind := range OperationKinds()[:9] {
 			replaces := kind == OperationRestore || kind == OperationAdoption
 			if _, err := Apply(s, Entry{Command: begin(kind, "1", "")}); (err == nil) != (replaces && !held) {
 				t.Errorf("%s, held %t: %v", kind, held, err)

@@ -67,12 +67,23 @@ func (s *Server) export(ctx context.Context, c requests.Caller, request ExportRe
 		job.Export = &ExportJob{Service: *state.Spec.Service(request.Service), Dir: request.Dir, Copy: request.Copy}
 	}
 	return requests.Detach(ctx, s.Server, requests.NewProgress(ctx, send).Say, func(ctx context.Context, say func(string)) (struct{}, error) {
-		// The operation also keeps two nodes from retiring the volume at once.
-		copying, err := s.Begin(ctx, c.Name, core.OperationBackup, request.Service, "")
-		if err != nil {
-			return struct{}{}, err
+		for _, kind := range exportOperations(state.Level) {
+			exporting, err := s.Begin(ctx, c.Name, kind, request.Service, "")
+			if err != nil {
+				return struct{}{}, err
+			}
+			defer exporting.End()
 		}
-		defer copying.End()
 		return struct{}{}, s.runRecorded(ctx, request.Service, what+", requested by "+c.Name, job, say)
 	})
+}
+
+// exportOperations returns the operations of an export. I1: they keep two nodes from retiring the volume at once, because
+// the retirement reads the mark and then sets it.
+func exportOperations(level int) []core.OperationKind {
+	if level < core.LevelOf(core.BeginOperation{OperationKind: core.OperationLeave}) {
+		// Older members know no kind for it. These two exclude the same, because a growth excludes itself.
+		return []core.OperationKind{core.OperationBackup, core.OperationGrow}
+	}
+	return []core.OperationKind{core.OperationLeave}
 }

@@ -155,6 +155,7 @@ var commands = []command{
 	{name: "ask-rehearsal", begin: ofVolume(askRehearsal)},
 	{name: "ask-restore", begin: ofVolume(askRestore)},
 	{name: "ask-adoption", begin: ofVolume(askAdoption)},
+	{name: "ask-copy", begin: ofVolume(askCopy)},
 	{name: "ask-fence", begin: ask(core.RequestFence), bound: loneBound},
 	{name: "ask-confirm", begin: ask(core.RequestFenceConfirm)},
 	{name: "ask-maintenance", begin: ask(core.RequestMaintenance)},

@@ -68,6 +68,8 @@ func (d *daemon) volumeJob(ctx context.Context, job volume.Job, each func(volume
 			done.Snapshots = &volume.Snapshots{All: img.listed()}
 		case job.Grow != nil:
 			done.Grown, err = v.grow(d.n, *job.Grow)
+		case job.Export != nil:
+			q.sleep(q.w.between(time.Second, 10*time.Second))
 		case job.Restore != nil, job.Fill != nil:
 			q.sleep(q.w.between(time.Second, 10*time.Second))
 			err = broken(worker.CodeImageExists, "the image exists already")

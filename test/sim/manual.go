@@ -129,6 +129,7 @@ var manual = []struct {
 		{"ask-rehearsal", "SERVICE", "`keepone service rehearse`"},
 		{"ask-restore", "SERVICE", "`keepone volume restore`. The image exists"},
 		{"ask-adoption", "SERVICE", "`keepone adopt` fills the volume. The image exists"},
+		{"ask-copy", "SERVICE", "`keepone leave` copies the volume, and does not continue"},
 		{"ask-drain", "NODE", "`keepone drain`"},
 		{"ask-undrain", "NODE", "`keepone undrain`"},
 		{"ask-fence", "NODE", "`keepone fence`"},

@@ -291,6 +291,10 @@ func askAdoption(w *World, _ *image, service core.ServiceName, _ Act) {
 	w.use(volume.MethodCreate, volume.CreateRequest{Service: service, Adoption: "old", Size: volumeSize}, nothing)
 }
 
+func askCopy(w *World, _ *image, service core.ServiceName, _ Act) {
+	w.use(volume.MethodExport, volume.ExportRequest{Service: service, Dir: "/copy", Copy: volume.Copy{ID: "AAAAAAAA"}}, nothing)
+}
+
 func askRehearsal(w *World, _ *image, service core.ServiceName, _ Act) {
 	w.use(volume.MethodRehearse, volume.RehearseRequest{Service: service, Command: []string{"upgrade"}}, nothing)
 }

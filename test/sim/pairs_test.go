@@ -23,6 +23,7 @@ var begins = map[core.OperationKind][]string{
 	core.OperationRehearsal: {"ask-rehearsal one"},
 	core.OperationRestore:   {"ask-restore one"},
 	core.OperationAdoption:  {"ask-adoption one"},
+	core.OperationLeave:     {"ask-copy one"},
 	core.OperationMove:      {"ask-switchover one", "ask-restart one"},
 	core.OperationDrain:     {"ask-drain holder"},
 }
@@ -63,7 +64,7 @@ func TestEachPairOfOperations(t *testing.T) {
 }
 
 // needStop has the commands that are refused while a node holds the service.
-var needStop = []string{"ask-restore one", "ask-adoption one"}
+var needStop = []string{"ask-restore one", "ask-adoption one", "ask-copy one"}
 
 // playPair plays a pair on a cluster, with times and a fault by its number.
 func playPair(t *testing.T, a, b string, managed bool, number int) {
