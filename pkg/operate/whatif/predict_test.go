@@ -112,7 +112,8 @@ func (m *builder) do(c core.Command) {
 // a", "holds front a", "starts front 400ms 200ms 1s" (times of past starts), "bmc a PROBLEM",
 // "identified a" (its BMC), "cap a PROBLEM", "standby a", "silent a", "maintenance", "manager
 // pacemaker", "fenceable_only", "idle a REASON" (Pacemaker starts nothing there), "lose a",
-// "bmc-dead", "unplugged", "pdu a", "converged" (the lost node runs Ceph), "only front".
+// "bmc-dead", "unplugged", "pdu a", "converged" (the lost node runs Ceph), "only front", "share" and
+// "database" (outside writes of every service), "watchdog a".
 func cluster(t *testing.T, script string) (core.State, core.View, Loss) {
 	m := &builder{t: t}
 	var later [][]string
@@ -238,6 +239,20 @@ func (m *builder) line(words []string) {
 		m.loss.Ceph = ceph.Recovery{Alone: 30 * time.Second, Helped: 5 * time.Second, Unproven: 9 * time.Second, ReadLease: 16 * time.Second}
 	case "pdu":
 		m.s.Spec.Node(core.NodeName(words[1])).BMC.Devices = []core.FenceDevice{{Agent: "fence_apc_snmp"}}
+	case "share":
+		for i := range m.s.Spec.Services {
+			m.s.Spec.Services[i].Shares = []core.ShareSpec{{Path: "/data"}}
+		}
+	case "database":
+		for name, svc := range m.s.Services {
+			m.do(core.NoteDatabase{Service: name, Epoch: svc.Grant.Epoch, Run: svc.Grant.Run, Server: "db1"})
+		}
+	case "watchdog":
+		name := core.NodeName(words[1])
+		n := m.v.Nodes[name]
+		n.Watchdog = 30 * time.Second
+		m.v.Nodes[name] = n
+		m.do(core.SetWatchdog{Node: name, BootID: n.BootID, Watchdog: n.Watchdog})
 	case "idle":
 		if m.loss.ManagerExcludes == nil {
 			m.loss.ManagerExcludes = map[core.NodeName]string{}

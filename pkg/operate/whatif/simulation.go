@@ -114,6 +114,9 @@ func (w *simulation) updateView() {
 			w.provenOff = w.now
 		}
 	}
+	if slices.ContainsFunc(w.state.Fences, w.awaitsPowerOff) { // no VM of a machine without power works
+		n.SignsOfLife = core.SignsOfLife{Impact: &core.Impact{}, ImpactAt: w.now}
+	}
 	w.view.Nodes[w.loss.Node] = n
 	if w.leaderSince != 0 && w.now.Sub(w.leaderSince) >= settleTime {
 		w.view.Settled = true
@@ -152,7 +155,7 @@ func (w *simulation) runFences() {
 			continue
 		}
 		waitsForBMC := w.loss.Unplugged && age < attemptTime // outlets are used only after the BMC's timeout
-		if w.bmcProblem == "" && !waitsForBMC {
+		if w.bmcProblem == "" && !waitsForBMC && !w.awaitsPowerOff(f) {
 			w.commit(f.Executor, core.AddProof{Fence: f.ID, Proof: *w.offProof()})
 			w.provenOff = cmp.Or(w.provenOff, w.now)
 		}
@@ -168,6 +171,12 @@ func (w *simulation) runFences() {
 			w.commit(f.Executor, core.EndAttempt{Fence: f.ID, Attempt: f.Attempt, Note: strings.Join(notes, "; ")})
 		}
 	}
+}
+
+// awaitsPowerOff reports whether a service that writes to more than its volume waits until the gate lets the fence switch
+// the outlets of the lost node off.
+func (w *simulation) awaitsPowerOff(f core.Fence) bool {
+	return w.loss.Unplugged && f.Open() && !f.MayPowerOff && slices.ContainsFunc(f.Targets, w.state.AwaitsOutsideProof)
 }
 
 // cutOff adds a storage proof for the target, or returns why the executor can't get one.
