@@ -34,6 +34,8 @@ type SnapshotRequest struct {
 type Snapshots struct {
 	All    []ceph.Snapshot
 	Frozen time.Duration `json:",omitempty"` // how long the service's writes waited for a new one
+	// PoolUsage is the result of SnapshotJob.Measure.
+	PoolUsage float64 `json:",omitempty"`
 }
 
 // SnapshotJob takes or removes a snapshot of the image, requests a rollback, or only lists the snapshots. It also
@@ -46,6 +48,8 @@ type SnapshotJob struct {
 	RollBack string  `json:",omitempty"`
 	Saved    string  `json:",omitempty"`
 	Freeze   *Freeze `json:",omitempty"` // with Take, on the node that has mounted the volume
+	// Measure reads the usage of the pool in Ceph instead, see ceph.PoolUsage.
+	Measure bool `json:",omitempty"`
 }
 
 // Freeze names the service whose file system is frozen while the snapshot is taken.

@@ -1,33 +1,26 @@
 package volume
 
 import (
-	"context"
-	"errors"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // period is how often a snapshot is taken. Its name is the prefix of the snapshots' names.
 type period struct {
-	name  string
-	begin func(time.Time) time.Time // of the period that a time is in
-	keeps func(core.SnapshotSpec) int
+	name   string
+	length time.Duration
+	keeps  func(core.SnapshotSpec) int
 }
 
 // periods lists the longest period first. A snapshot also counts for each shorter period.
 var periods = []period{
-	{"weekly-", func(t time.Time) time.Time {
-		day := t.Truncate(24 * time.Hour)
-		return day.AddDate(0, 0, -(int(day.Weekday())+6)%7) // Monday
-	}, func(s core.SnapshotSpec) int { return s.Weekly }},
-	{"daily-", func(t time.Time) time.Time { return t.Truncate(24 * time.Hour) }, func(s core.SnapshotSpec) int { return s.Daily }},
-	{"hourly-", func(t time.Time) time.Time { return t.Truncate(time.Hour) }, func(s core.SnapshotSpec) int { return s.Hourly }},
+	{"weekly-", 7 * 24 * time.Hour, func(s core.SnapshotSpec) int { return s.Weekly }},
+	{"daily-", 24 * time.Hour, func(s core.SnapshotSpec) int { return s.Daily }},
+	{"hourly-", time.Hour, func(s core.SnapshotSpec) int { return s.Hourly }},
 }
 
 // timeLayout is the format of the suffix of a snapshot's name. The time is in UTC, so that all nodes agree.
@@ -39,7 +32,7 @@ func isScheduled(name string) bool {
 	return slices.ContainsFunc(periods, func(k period) bool { return strings.HasPrefix(name, k.name) })
 }
 
-// takenAt returns when a scheduled snapshot of the kind was taken.
+// takenAt returns when a scheduled snapshot of the kind was taken, by the clock of the node that took it.
 func (k period) takenAt(s ceph.Snapshot) (time.Time, bool) {
 	text, ok := strings.CutPrefix(s.Name, k.name)
 	if !ok || !s.Own {
@@ -49,128 +42,107 @@ func (k period) takenAt(s ceph.Snapshot) (time.Time, bool) {
 	return at, err == nil
 }
 
-// dueSnapshots returns the name of the snapshot that has to be taken now, or "", and those that have to be removed
-// after that. Only one snapshot is taken, however many were missed.
-func dueSnapshots(keep core.SnapshotSpec, existing []ceph.Snapshot, now time.Time) (take string, remove []string) {
-	now = now.UTC()
-	var newest time.Time // of this kind and the rarer ones
+// begin returns the beginning of the period that a time is in. Go counts from a Monday at 00:00 UTC.
+func (k period) begin(t time.Time) time.Time { return t.Truncate(k.length) }
+
+// moment is a reading of the wall clock, and of a clock that nobody can set.
+type moment struct {
+	wall   time.Time // in UTC, and thus without Go's monotonic reading
+	steady time.Duration
+}
+
+// clockStep is the change of the wall clock from which on the schedule goes by elapsed time. A smaller one can move a
+// snapshot by at most as much.
+const clockStep = 10 * time.Minute
+
+// schedule decides which snapshots one holder takes and removes. The wall clock only names and aligns them. Their age
+// is their order on the volume, so a wrong date neither keeps a snapshot nor expires one.
+type schedule struct {
+	// last contains, by period, when this holder last took a snapshot that counts for it, or else when it began.
+	last map[string]lastSnapshot
+}
+
+type lastSnapshot struct {
+	moment
+	wasTaken bool
+}
+
+func newSchedule(now moment) schedule {
+	s := schedule{last: map[string]lastSnapshot{}}
 	for _, k := range periods {
-		var own []ceph.Snapshot
-		for _, s := range existing {
-			if at, ok := k.takenAt(s); ok {
-				own = append(own, s)
-				if at.After(newest) {
-					newest = at
-				}
+		s.last[k.name] = lastSnapshot{moment: now}
+	}
+	return s
+}
+
+// due returns the name of the snapshot that has to be taken now, or "", and those that have to be removed after that.
+// existing lists the oldest first. Only one snapshot is taken, however many were missed.
+func (s schedule) due(keep core.SnapshotSpec, existing []ceph.Snapshot, now moment) (take string, remove []string) {
+	var times []time.Time // of this kind and the rarer ones
+	for _, k := range periods {
+		var names []string
+		for _, snapshot := range existing {
+			if at, ok := k.takenAt(snapshot); ok {
+				names = append(names, snapshot.Name)
+				times = append(times, at)
 			}
 		}
 		most := k.keeps(keep)
 		if most == 0 { // what was taken before the document changed is the operator's
 			continue
 		}
-		if take == "" && newest.Before(k.begin(now)) {
-			take = k.name + now.Format(timeLayout)
+		if take == "" && s.isDue(k, times, now) {
+			take = k.unusedName(names, now.wall)
 			most--
 		}
-		slices.SortFunc(own, func(a, b ceph.Snapshot) int { return strings.Compare(a.Name, b.Name) })
-		for _, s := range own[:max(0, len(own)-most)] {
-			remove = append(remove, s.Name)
-		}
+		remove = append(remove, names[:max(0, len(names)-most)]...)
 	}
 	return take, remove
 }
 
-const (
-	// checkEvery is the interval at which the schedule is checked.
-	checkEvery = 10 * time.Second
-	// retryAfter is how long a failed attempt is not repeated.
-	retryAfter = 5 * time.Minute
-	// laterAfter is how long the schedule waits for another operation on the volume.
-	laterAfter = time.Minute
-)
-
-// errLater is returned for a snapshot that can't be taken while another operation runs on the volume.
-var errLater = errors.New("another operation is running on the volume")
-
-// scheduledVolumes takes and removes snapshots on this node.
-type scheduledVolumes interface {
-	Snapshots(ctx context.Context, service core.ServiceName) ([]ceph.Snapshot, error)
-	TakeScheduled(ctx context.Context, service core.ServiceName, name string) error
-	RemoveScheduled(ctx context.Context, service core.ServiceName, name string) error
-	// ScheduleFailed is called for the first failure after a success.
-	ScheduleFailed(ctx context.Context, service core.ServiceName, err error)
+// isDue reports whether the period needs a snapshot. times are those of the snapshots that count for it.
+func (s schedule) isDue(k period, times []time.Time, now moment) bool {
+	last := s.last[k.name]
+	elapsed := now.steady - last.steady
+	if elapsed >= k.length { // a clock that was set back must not stop the schedule
+		return true
+	}
+	// A clock that keeps jumping must not replace a week of snapshots within hours.
+	if clockWasSet := (now.wall.Sub(last.wall) - elapsed).Abs() > clockStep; clockWasSet {
+		return false
+	}
+	isInPeriod := func(at time.Time) bool { return k.begin(at).Equal(k.begin(now.wall)) }
+	if last.wasTaken && isInPeriod(last.wall) { // it may have been removed for space
+		return false
+	}
+	return !slices.ContainsFunc(times, isInPeriod)
 }
 
-// snapshotKeeper runs the snapshot schedule of the services that run on this node.
-type snapshotKeeper struct {
-	Self    core.NodeName
-	State   func() core.State
-	Volumes scheduledVolumes
-	Log     *slog.Logger
-
-	next map[core.ServiceName]nextRun
+// unusedName returns the name for a snapshot. A clock that was set back can show the minute of an existing one.
+func (k period) unusedName(used []string, at time.Time) string {
+	for slices.Contains(used, k.name+at.Format(timeLayout)) {
+		at = at.Add(time.Minute)
+	}
+	return k.name + at.Format(timeLayout)
 }
 
-// nextRun is when a service's snapshots must be checked again.
-type nextRun struct {
-	at    time.Time
-	epoch core.Epoch        // another holder may have taken some under a later grant
-	keep  core.SnapshotSpec // the document may have changed
-	fails bool
-}
-
-// Run keeps the schedule until ctx is done.
-func (k *snapshotKeeper) Run(ctx context.Context) {
-	k.next = map[core.ServiceName]nextRun{}
-	for {
-		state := k.State()
-		for _, spec := range state.Spec.Services {
-			g := state.Services[spec.Name].Grant
-			runsHere := g != nil && g.Node == k.Self && g.Phase == core.PhaseRunning
-			if spec.Volume.Snapshots == (core.SnapshotSpec{}) || !runsHere {
-				continue
-			}
-			next := k.next[spec.Name]
-			if next.epoch == g.Epoch && next.keep == spec.Volume.Snapshots && clock.Now(ctx).Before(next.at) {
-				continue
-			}
-			at, err := k.runSchedule(ctx, spec)
-			failed := err != nil && !errors.Is(err, errLater)
-			if failed && !next.fails {
-				k.Volumes.ScheduleFailed(ctx, spec.Name, err)
-			}
-			k.next[spec.Name] = nextRun{at, g.Epoch, spec.Volume.Snapshots, failed}
-		}
-		if clock.Pause(ctx, checkEvery) != nil {
-			return
-		}
+// noteTaken records a snapshot for its period and the shorter ones.
+func (s schedule) noteTaken(name string, now moment) {
+	kind := slices.IndexFunc(periods, func(k period) bool { return strings.HasPrefix(name, k.name) })
+	for _, k := range periods[kind:] {
+		s.last[k.name] = lastSnapshot{moment: now, wasTaken: true}
 	}
 }
 
-// runSchedule takes and removes what is due for a service. It returns the time of the next check.
-func (k *snapshotKeeper) runSchedule(ctx context.Context, spec core.ServiceSpec) (time.Time, error) {
-	now := clock.Now(ctx)
-	existing, err := k.Volumes.Snapshots(ctx, spec.Name)
-	if err == nil {
-		take, remove := dueSnapshots(spec.Volume.Snapshots, existing, now)
-		if take != "" {
-			err = k.Volumes.TakeScheduled(ctx, spec.Name, take)
+// removable returns the snapshots that the schedule may give up for space, the oldest first.
+func removable(keep core.SnapshotSpec, existing []ceph.Snapshot) []string {
+	var names []string
+	for _, snapshot := range existing {
+		for _, k := range periods {
+			if _, ok := k.takenAt(snapshot); ok && k.keeps(keep) > 0 {
+				names = append(names, snapshot.Name)
+			}
 		}
-		if err != nil {
-			remove = nil // the old ones are all there is
-		}
-		var errs []error
-		for _, name := range remove {
-			errs = append(errs, k.Volumes.RemoveScheduled(ctx, spec.Name, name))
-		}
-		err = errors.Join(append(errs, err)...)
 	}
-	switch {
-	case errors.Is(err, errLater):
-		return now.Add(laterAfter), err
-	case err != nil:
-		k.Log.Warn("scheduled snapshots are incomplete", "service", string(spec.Name), "retry", retryAfter, "err", err)
-		return now.Add(retryAfter), err
-	}
-	return now.Truncate(time.Hour).Add(time.Hour), nil
+	return names
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -27,7 +28,7 @@ func snapshots(names string) (all []ceph.Snapshot) {
 
 func TestDue(t *testing.T) {
 	t.Parallel()
-	now := time.Date(2026, 12, 23, 14, 5, 0, 0, time.UTC) // a Wednesday
+	now := moment{wall: time.Date(2026, 12, 23, 14, 5, 0, 0, time.UTC)} // a Wednesday
 	for name, c := range map[string]struct {
 		keep         core.SnapshotSpec
 		existing     string
@@ -40,11 +41,14 @@ func TestDue(t *testing.T) {
 		"of last week":               {core.SnapshotSpec{Weekly: 2}, "weekly-20261220-2359", "weekly-20261223-1405", ""},
 		"of this Monday":             {core.SnapshotSpec{Weekly: 2}, "weekly-20261221-0000", "", ""},
 		"missed for days":            {core.SnapshotSpec{Hourly: 3}, "hourly-20261220-0100 hourly-20261220-0200", "hourly-20261223-1405", ""},
-		"too many":                   {core.SnapshotSpec{Hourly: 2}, "hourly-20261223-1200 hourly-20261223-1300 hourly-20261223-1100", "hourly-20261223-1405", "hourly-20261223-1100 hourly-20261223-1200"},
+		"too many":                   {core.SnapshotSpec{Hourly: 2}, "hourly-20261223-1100 hourly-20261223-1200 hourly-20261223-1300", "hourly-20261223-1405", "hourly-20261223-1100 hourly-20261223-1200"},
 		"of others":                  {core.SnapshotSpec{Hourly: 1}, "!hourly-20261223-1100 hourly-mine before-upgrade daily-20261222-0000", "hourly-20261223-1405", ""},
+		"one from the future":        {core.SnapshotSpec{Hourly: 2, Daily: 7}, "daily-20271223-0200", "daily-20261223-1405", ""},
+		"the oldest has a late date": {core.SnapshotSpec{Hourly: 2}, "hourly-20271223-1200 hourly-20261223-1300", "hourly-20261223-1405", "hourly-20271223-1200"},
+		"the newest, an early date":  {core.SnapshotSpec{Hourly: 2}, "hourly-20261223-1200 hourly-19700101-0000", "hourly-20261223-1405", "hourly-20261223-1200"},
 		"count was lowered":          {core.SnapshotSpec{Daily: 1}, "daily-20261222-0000 daily-20261223-0000", "", "daily-20261222-0000"},
 	} {
-		take, remove := dueSnapshots(c.keep, snapshots(c.existing), now)
+		take, remove := newSchedule(now).due(c.keep, snapshots(c.existing), now)
 		if take != c.take || strings.Join(remove, " ") != c.remove {
 			t.Errorf("%s: take %q, remove %q", name, take, remove)
 		}
@@ -57,6 +61,47 @@ type volume struct {
 	names    []string
 	err      error
 	failures int
+
+	usage        func(snapshots int) (float64, error) // nil: the pool is empty
+	inUse        string                               // a snapshot that can't be removed
+	shortages    int
+	trimmedParts int
+}
+
+// volumeParts is so many that a trim needs several turns.
+const volumeParts = 60
+
+func (v *volume) PoolUsage(context.Context, core.ServiceSpec) (float64, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.usage == nil {
+		return 0, nil
+	}
+	return v.usage(len(v.names))
+}
+
+func (v *volume) PoolIsShort(context.Context, core.ServiceSpec) { v.shortages++ }
+
+func (v *volume) Trim(_ context.Context, _ core.ServiceSpec, offset uint64) (uint64, error) {
+	v.trimmedParts++
+	return (offset + 1) % volumeParts, nil
+}
+
+// after lets time pass, and returns while the keeper waits.
+func (v *volume) after(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+// keepSnapshots runs the keeper of the volume's holder until the test finishes.
+func keepSnapshots(t *testing.T, v *volume, spec core.VolumeSpec, wall func() time.Time) {
+	t.Helper()
+	state := core.State{
+		Spec:     core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: spec}}},
+		Services: map[core.ServiceName]core.Service{"one": {Grant: &core.Grant{Node: "n1", Epoch: 1, Phase: core.PhaseRunning}}},
+	}
+	keeper := &snapshotKeeper{Self: "n1", State: func() core.State { return state }, Volumes: v, Log: slog.New(slog.DiscardHandler), Wall: wall}
+	go keeper.Run(t.Context())
 }
 
 func (v *volume) fail(err error) {
@@ -74,6 +119,9 @@ func (v *volume) Snapshots(context.Context, core.ServiceName) ([]ceph.Snapshot, 
 func (v *volume) TakeScheduled(_ context.Context, _ core.ServiceName, name string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if slices.Contains(v.names, name) {
+		return errors.New("the snapshot exists")
+	}
 	if v.err == nil {
 		v.names = append(v.names, name)
 	}
@@ -83,6 +131,9 @@ func (v *volume) TakeScheduled(_ context.Context, _ core.ServiceName, name strin
 func (v *volume) RemoveScheduled(_ context.Context, _ core.ServiceName, name string) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if name == v.inUse {
+		return api.Refuse("the snapshot has clones")
+	}
 	v.names = slices.DeleteFunc(v.names, func(n string) bool { return n == name })
 	return nil
 }
@@ -112,7 +163,7 @@ func TestKeeper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := core.State{
 			Spec:     core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Snapshots: core.SnapshotSpec{Hourly: 3, Daily: 2}}}}},
-			Services: map[core.ServiceName]core.Service{"one": {Grant: &core.Grant{Node: "n1", Phase: core.PhaseRunning}}},
+			Services: map[core.ServiceName]core.Service{"one": {Grant: &core.Grant{Node: "n1", Epoch: 1, Phase: core.PhaseRunning}}},
 		}
 		here, elsewhere := &volume{}, &volume{}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -142,4 +193,46 @@ func TestKeeper(t *testing.T) {
 		}
 		cancel()
 	})
+}
+
+// TestWrongClock: after a week with the right time, the holder's clock is wrong for six hours, and then right again.
+func TestWrongClock(t *testing.T) {
+	const day, wrongFor = 24 * time.Hour, 6 * time.Hour
+	for name, offset := range map[string]func(since time.Duration) time.Duration{
+		"a year ahead":        func(time.Duration) time.Duration { return 365 * day },
+		"thirty years behind": func(time.Duration) time.Duration { return -30 * 365 * day },
+		"ten hours behind":    func(time.Duration) time.Duration { return -10 * time.Hour },
+		"racing":              func(since time.Duration) time.Duration { return 100 * since },
+		"stopped":             func(since time.Duration) time.Duration { return -since },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const right = 7*day + 12*time.Hour + 30*time.Minute
+				wrongFrom := time.Now().Add(right)
+				v := &volume{}
+				keepSnapshots(t, v, core.VolumeSpec{Snapshots: defaultSchedule}, func() time.Time {
+					if since := time.Since(wrongFrom); since > 0 && since < wrongFor {
+						return time.Now().Add(offset(since))
+					}
+					return time.Now()
+				})
+				v.after(right)
+				before, _ := v.taken()
+				v.after(wrongFor)
+				during, failures := v.taken()
+				lost := slices.DeleteFunc(before, func(name string) bool { return slices.Contains(during, name) })
+				if len(during) != 31 || len(lost) < 4 || len(lost) > 6 || failures > 0 {
+					t.Errorf("%d failures, and these were replaced: %q", failures, lost)
+				}
+				if slices.ContainsFunc(lost, func(name string) bool { return strings.HasPrefix(name, "daily-") }) {
+					t.Errorf("daily snapshots were removed: %q", lost)
+				}
+				v.after(8 * day)
+				later := sorted(v)
+				if len(later) != 31 || later[0] != "daily-20000110-0000" || later[7] != "hourly-20000115-1800" || later[30] != "hourly-20000116-1800" {
+					t.Errorf("after another week: %q", later)
+				}
+			})
+		})
+	}
 }

@@ -20,6 +20,9 @@ import (
 // LVM refuses many names.
 const snapshotPrefix = "s"
 
+// timeTag precedes the time of a snapshot whose ID is later, because an older snapshot has a date in the future.
+const timeTag = "keepone-time."
+
 // PoolWarning is the usage of a pool at which snapshots and clones are refused, because a full pool makes the
 // service fail.
 const PoolWarning = 0.85
@@ -34,12 +37,23 @@ func (all logicals) snapshots() (found []ceph.Snapshot) {
 		id, err := strconv.ParseUint(digits, 10, 63)
 		for tag := range strings.SplitSeq(l.Tags, ",") {
 			if name, own := strings.CutPrefix(tag, ceph.OwnPrefix); own && is && err == nil {
-				found = append(found, ceph.Snapshot{ID: id, Name: name, Own: true, Size: l.Size, Created: time.UnixMilli(int64(id)).UTC()})
+				found = append(found, ceph.Snapshot{ID: id, Name: name, Own: true, Size: l.Size, Created: l.created(id)})
 			}
 		}
 	}
 	slices.SortFunc(found, func(a, b ceph.Snapshot) int { return cmp.Compare(a.ID, b.ID) })
 	return found
+}
+
+// created returns the time of the snapshot with this ID.
+func (l logical) created(id uint64) time.Time {
+	for tag := range strings.SplitSeq(l.Tags, ",") {
+		digits, isTime := strings.CutPrefix(tag, timeTag)
+		if at, err := strconv.ParseInt(digits, 10, 64); isTime && err == nil {
+			return time.UnixMilli(at).UTC()
+		}
+	}
+	return time.UnixMilli(int64(id)).UTC()
 }
 
 // Snapshots lists the snapshots. It works on any node without a key, and needs the Lock.
@@ -102,11 +116,14 @@ func (t Thin) keep(ctx context.Context, name string, all []ceph.Snapshot) error 
 	if err := t.refuseLeftover(volumeName); err != nil { // lvcreate loads the table of an active origin
 		return err
 	}
-	s := ceph.Snapshot{ID: uint64(time.Now().UnixMilli())}
-	if len(all) > 0 {
-		s.ID = max(s.ID, all[len(all)-1].ID+1)
+	now := time.Now().UnixMilli()
+	s := ceph.Snapshot{ID: uint64(now)}
+	command := []string{"lvcreate", "--snapshot", "--permission", "r", "--addtag", ceph.OwnPrefix + name}
+	if len(all) > 0 && all[len(all)-1].ID >= s.ID {
+		s.ID = all[len(all)-1].ID + 1
+		command = append(command, "--addtag", timeTag+strconv.FormatInt(now, 10))
 	}
-	return t.each(ctx, []string{"lvcreate", "--snapshot", "--permission", "r", "--name", snapshotName(s), "--addtag", ceph.OwnPrefix + name, t.path(volumeName)})
+	return t.each(ctx, append(command, "--name", snapshotName(s), t.path(volumeName)))
 }
 
 // Restore implements rollback.Image. It replaces the volume by a new snapshot of the snapshot, and copies nothing.

@@ -37,6 +37,9 @@ func snapshotVolume(ctx context.Context, v worker.Volume, order volume.SnapshotJ
 	defer func() { _ = img.Close() }()
 	did := &volume.Snapshots{}
 	switch {
+	case order.Measure:
+		did.PoolUsage, err = img.PoolUsage()
+		return did, err
 	case order.Take != "":
 		did.Frozen, err = takeSnapshot(ctx, img, order, step)
 	case order.Remove != "":
