@@ -35,6 +35,7 @@ func (s *Server) Handle() {
 	requests.HandleWork(s.Server, workFrontEndCheck, s.checkFrontEndHere)
 	requests.HandleWork(s.Server, workCheckUsable, s.checkUsableHere)
 	requests.HandleWork(s.Server, workCheckBridge, s.checkBridgeHere)
+	requests.HandleWork(s.Server, workCephPools, s.cephPoolsHere)
 	requests.HandleWork(s.Server, workDrivers, s.driversHere)
 }
 
@@ -48,7 +49,7 @@ func (s *Server) Register(d *feature.Daemon) {
 	}
 	keepPoolsReadable := func(ctx context.Context) { s.keepPoolsReadable(ctx, allowReading) }
 	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits, s.discoverFrontEnds, s.keepSetUp, keepPoolsReadable)
-	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctor})
+	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctor}, readiness.Check{OfCluster: s.doctorPools})
 	d.Own = append(d.Own, func(own *op.Own) {
 		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())
 		opennebula.OwnUnmonitored.Set(&own.Extra, s.monitoring.unmonitored())
