@@ -197,7 +197,7 @@ func cephSetupCommand(c *console.Console) *cobra.Command {
 	var check, remove bool
 	cmd := &cobra.Command{
 		Use:   "setup",
-		Short: "Print a script that creates keepone's pool and Ceph user, or check them",
+		Short: "Print or check the commands for keepone's pool and Ceph user",
 		Long: "Prints a shell script that creates the pools of the volumes if they are missing, and keepone's Ceph user with its caps. Review the " +
 			"script, then run it on a machine that has Ceph's admin key. The command itself changes nothing.\n\n" +
 			"With --tune the script also changes Ceph's timing, so that a Ceph on keepone's nodes recovers sooner from the loss of a node. " +
