@@ -192,7 +192,7 @@ func configShowCommand(c *console.Console) *cobra.Command {
 			fmt.Fprintln(c.Out, strings.TrimRight(have.Text, "\n")) // unchanged, so that it can be edited and applied
 			return nil
 		}
-		spec, err := config.Parse(have.Text, config.Options{File: "cluster document", Sealed: true, Growing: true})
+		spec, err := c.EffectiveSpec(cmd.Context(), have.Text)
 		if err != nil {
 			return err
 		}

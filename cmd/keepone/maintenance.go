@@ -63,6 +63,9 @@ func upgradeCommand(c *console.Console) *cobra.Command {
 			c.Printf("The cluster already uses all features of %s.\n", done.Version)
 			return nil
 		}
+		if done.Changes != "" {
+			c.Printf("New defaults apply to settings that the cluster document omits: %s.\n", done.Changes)
+		}
 		c.Printf("Done: the cluster uses all features of %s.\n", done.Version)
 		return nil
 	}

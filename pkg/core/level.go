@@ -197,6 +197,9 @@ type Finalize struct {
 	// GuestsAfter contains the values of guests_after in the cluster document. Versions below levelPatience left a value
 	// out of Spec if it was their default, and it must not follow the new default.
 	GuestsAfter map[ServiceName]time.Duration `json:",omitempty"`
+	// Configure gives the cluster document the defaults of the new level in the same step. Its new version makes each
+	// change stale that was read with the former defaults. nil: the defaults are the same.
+	Configure *Configure `json:",omitempty"`
 }
 
 // Kind implements Command.
@@ -213,6 +216,11 @@ func (c Finalize) apply(n *nextState) error {
 	}
 	n.Level = c.Level
 	n.addCertificateKeys(c.Keys)
+	if c.Configure != nil {
+		if err := c.Configure.apply(n); err != nil {
+			return err
+		}
+	}
 	n.keepGuestsAfter(c.GuestsAfter)
 	n.addEvent(Event{Kind: EventUpgrade, Reason: fmt.Sprintf("upgrade to %s finalised by %s", c.Version, c.By)})
 	return nil

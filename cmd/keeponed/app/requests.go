@@ -75,9 +75,18 @@ func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _
 		}
 	}
 	var err error
-	command.GuestsAfter, err = config.GuestsAfterValues(a.replica.State().Document.Text)
+	state := a.replica.State()
+	command.GuestsAfter, err = config.GuestsAfterValues(state.Document.Text)
+	if err == nil {
+		command.Configure, err = requests.NewDefaults(state)
+	}
 	if err != nil {
 		return nil, api.Refuse("%v. Correct the document with `keepone config edit`, and finalize again", err)
+	}
+	done := op.Finalized{Version: version.Version}
+	if command.Configure != nil {
+		command.Configure.By = command.By
+		done.Changes = command.Configure.Changes
 	}
 	if command.Keys, err = a.members.MissingKeys(ctx); err != nil {
 		if a.replica.Leader() == "" {
@@ -88,5 +97,5 @@ func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _
 	if err := a.requests.Commit(ctx, command); err != nil {
 		return nil, err
 	}
-	return op.Finalized{Version: version.Version}, nil
+	return done, nil
 }

@@ -30,6 +30,9 @@ type Options struct {
 	UserInput bool
 	// Growing allows two nodes, which a cluster has while it is being built.
 	Growing bool
+	// FormerDefaults reads the document as a cluster below core.LevelSafeDefaults does: without scheduled snapshots, and with
+	// the kernel's mapper. All members then agree on its meaning, whichever version applies a change.
+	FormerDefaults bool
 }
 
 // Problem is one problem of a file. Line and Column count from 1; 0 means unknown.
@@ -149,6 +152,7 @@ func parse(text string, opts Options) (core.Spec, Problems) {
 	if r.unparsable {
 		return core.Spec{}, r.problems.sorted()
 	}
+	r.hasFormerDefaults = opts.FormerDefaults
 	doc := readDocument(r)
 	checkDocument(r, doc, opts)
 	if opts.UserInput {

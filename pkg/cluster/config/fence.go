@@ -47,10 +47,9 @@ var deviceSettings = settingTable[deviceValues]{name: "node.fence", settings: []
 	},
 	{
 		key: "never_suspended", kind: kindBool, byDefault: "false", example: "true",
-		about:    "The machine is never suspended. Some agents need this to prove that it is off",
-		value:    func(d deviceValues) any { return d.NeverSuspended },
-		omitZero: true,
-		effect:   summarized,
+		about:  "The machine is never suspended. Some agents need this to prove that it is off",
+		value:  func(d deviceValues) any { return d.NeverSuspended },
+		effect: summarized,
 	},
 	{
 		key: "limit", kind: kindDuration, byDefault: `"10s"`, example: `"15s"`,

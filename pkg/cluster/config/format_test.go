@@ -26,7 +26,7 @@ func format1File(t *testing.T, name string) string {
 // TestFormat1Document: a cluster document with every key of the first release has the same meaning.
 // docs/dev/formats.md says how a format is changed.
 func TestFormat1Document(t *testing.T) {
-	got, err := Parse(format1File(t, "cluster.toml"), Options{File: "cluster.toml", Sealed: true})
+	got, err := Parse(format1File(t, "cluster.toml"), Options{File: "cluster.toml", Sealed: true, FormerDefaults: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,6 +25,7 @@ func TestServiceSection(t *testing.T) {
 		t.Fatalf("%v:\n%s", err, text)
 	}
 	got := spec.Services[0]
+	service.Volume.Snapshots = core.SnapshotSpec{Hourly: 24, Daily: 7} // by default
 	if got.Name != service.Name || got.Volume != service.Volume || got.Network.Bridge != "br7" ||
 		got.Network.Addresses[0] != service.Network.Addresses[0] || got.Network.Gateway != service.Network.Gateway {
 		t.Errorf("%+v became %+v", service, got)

@@ -34,9 +34,10 @@ var notifySettings = settingTable[core.NotifySpec]{name: "notify", settings: []s
 	},
 	{
 		key: "services", kind: kindStrings, byDefault: "all", example: `["one"]`,
-		about:  "Services whose events are sent. Events of nodes and the cluster are always sent",
-		value:  func(n core.NotifySpec) any { return n.Services },
-		effect: EffectAtOnce,
+		about:        "Services whose events are sent. Events of nodes and the cluster are always sent",
+		value:        func(n core.NotifySpec) any { return n.Services },
+		showsDefault: true,
+		effect:       EffectAtOnce,
 	},
 }}
 

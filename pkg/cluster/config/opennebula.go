@@ -29,20 +29,19 @@ var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebul
 		effect: EffectAtOnce,
 	},
 	{
-		key: "guests_after", kind: kindDuration, byDefault: "`\"1m\"`", example: `"15s"`,
+		key: "guests_after", kind: kindDuration, example: `"15s"`,
 		about: "Time that one silent machine gets before it is powered off or cut off from Ceph. " +
 			"At least 5 s, and longer than any pause of your switches",
-		value:    func(s core.ServiceSpec) any { return s.Guests.After },
-		omitZero: true,
-		effect:   EffectAtOnce,
+		value:  func(s core.ServiceSpec) any { return s.Guests.WithDefaults().After },
+		effect: EffectAtOnce,
 	},
 	{
 		key: "starts_per_host", kind: kindNumber, byDefault: "by the host's size", example: "8",
 		about: "VMs that start on one host at the same time. The default is half of the host's cores, but from 4 to 15. " +
 			"In a roll it is 4",
 		value:    func(s core.ServiceSpec) any { return s.Guests.StartsPerHost },
-		omitZero: true,
-		effect:   EffectAtOnce,
+		omitZero: true, showsDefault: true,
+		effect: EffectAtOnce,
 	},
 	{
 		key: "storage_fence", kind: kindBool, example: "false",

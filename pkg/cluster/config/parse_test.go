@@ -30,7 +30,7 @@ func TestParseGood(t *testing.T) {
 	if b.BMC == nil || b.BMC.CipherSuite != 17 || b.BMC.Password != "secret-b" || len(b.Links) != 2 {
 		t.Errorf("node b is %+v", b)
 	}
-	if front.Volume.Mapper != "krbd" || front.Volume.FS != "ext4" || front.StartLimit != time.Minute ||
+	if front.Volume.Mapper != "auto" || front.Volume.FS != "ext4" || front.StartLimit != time.Minute ||
 		front.Restart != DefaultRestart() || front.Probes[0].Port != 2633 {
 		t.Errorf("service front is %+v", front)
 	}

@@ -96,9 +96,10 @@ var upsSettings = settingTable[core.UPSSpec]{name: "power.ups", settings: []sett
 	},
 	{
 		key: "nodes", kind: kindStrings, byDefault: "all", example: `["n1", "n2"]`,
-		about:  "Nodes that the UPS supplies",
-		value:  func(u core.UPSSpec) any { return u.Nodes },
-		effect: summarized,
+		about:        "Nodes that the UPS supplies",
+		value:        func(u core.UPSSpec) any { return u.Nodes },
+		showsDefault: true,
+		effect:       summarized,
 	},
 	{
 		key: "user", kind: kindString, byDefault: isNone, example: `"keepone"`,

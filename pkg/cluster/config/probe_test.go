@@ -10,11 +10,11 @@ import (
 // TestProbeAction: a probe may only warn. EffectiveDocument keeps the action.
 func TestProbeAction(t *testing.T) {
 	const warns = "[[service.probe]]\nkind = \"http\"\nport = 2616\naction = \"warn\"\n"
-	old, err := Parse(goodDocument(t), Options{})
+	old, err := Parse(goodDocument(t), Options{FormerDefaults: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, err := Parse(goodDocument(t)+warns, Options{File: "c.toml", UserInput: true})
+	spec, err := Parse(goodDocument(t)+warns, Options{File: "c.toml", UserInput: true, FormerDefaults: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 // files without an error. Each line with a key must still have an effect, so that none is accepted and
 // ignored.
 func TestReleasedKeys(t *testing.T) {
-	cluster := func(text string) (any, error) { return Parse(text, Options{}) }
+	cluster := func(text string) (any, error) { return Parse(text, Options{FormerDefaults: true}) }
 	for file, parse := range map[string]func(string) (any, error){
 		"cluster.toml": cluster, "pacemaker.toml": cluster, "second.toml": cluster,
 		"node.toml": func(text string) (any, error) {

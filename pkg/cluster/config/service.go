@@ -24,9 +24,10 @@ var serviceSettings = settingTable[core.ServiceSpec]{name: "service", settings: 
 	},
 	{
 		key: "nodes", kind: kindStrings, byDefault: "all except witnesses", example: `["n1", "n2"]`,
-		about:  "Nodes that may run the service",
-		value:  func(s core.ServiceSpec) any { return s.Nodes },
-		effect: EffectAtOnce, consequence: "it stays on its node until it is moved",
+		about:        "Nodes that may run the service",
+		value:        func(s core.ServiceSpec) any { return s.Nodes },
+		showsDefault: true,
+		effect:       EffectAtOnce, consequence: "it stays on its node until it is moved",
 	},
 	{
 		key: "prefer", kind: kindStrings, byDefault: isNone, example: `["n2"]`,

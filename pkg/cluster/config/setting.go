@@ -24,8 +24,10 @@ type setting[T any] struct {
 	// value returns the effective value: a bool, a number, a string, a duration, a fmt.Stringer, a slice of strings or
 	// Stringers, a sensitive, or nil. `keepone config show` omits nil, empty strings and empty slices.
 	value     func(T) any
-	omitZero  bool // `keepone config show` also omits 0 and false
+	omitZero  bool // `keepone config show` also omits 0
 	commented bool // `keepone config show` prints the first sentence of about as a comment
+	// showsDefault is for a default that has no value in TOML. `keepone config show` prints byDefault as a comment.
+	showsDefault bool
 
 	// For `keepone config diff`.
 	effect      Effect
@@ -90,6 +92,9 @@ func (t settingTable[T]) show(w *documentWriter, from T) {
 		value := s.value(from)
 		text := tomlValue(value)
 		if text == "" || (s.omitZero && reflect.ValueOf(value).IsZero()) {
+			if s.showsDefault {
+				w.line("# %s: %s", s.key, s.byDefault)
+			}
 			continue
 		}
 		if s.commented {

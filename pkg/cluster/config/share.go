@@ -34,17 +34,15 @@ var shareSettings = settingTable[core.ShareSpec]{name: "service.share", settings
 	},
 	{
 		key: "read_only", kind: kindBool, byDefault: "false", example: "true",
-		about:    "The container can't write to the share, and the nodes may mount it read-only",
-		value:    func(s core.ShareSpec) any { return s.ReadOnly },
-		omitZero: true,
-		effect:   EffectNextStart,
+		about:  "The container can't write to the share, and the nodes may mount it read-only",
+		value:  func(s core.ShareSpec) any { return s.ReadOnly },
+		effect: EffectNextStart,
 	},
 	{
 		key: "optional", kind: kindBool, byDefault: "false", example: "true",
-		about:    "The service also starts on a node that can't use the share. `path` is then empty and read-only until the next start",
-		value:    func(s core.ShareSpec) any { return s.Optional },
-		omitZero: true,
-		effect:   EffectAtOnce,
+		about:  "The service also starts on a node that can't use the share. `path` is then empty and read-only until the next start",
+		value:  func(s core.ShareSpec) any { return s.Optional },
+		effect: EffectAtOnce,
 	},
 }}
 

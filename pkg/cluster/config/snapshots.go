@@ -13,13 +13,13 @@ const snapshotsRemain = "existing snapshots of a schedule that is set to 0 are k
 
 var snapshotSettings = settingTable[core.SnapshotSpec]{name: "service.volume", settings: []setting[core.SnapshotSpec]{
 	{
-		key: "hourly_snapshots", kind: kindNumber, example: "24",
+		key: "hourly_snapshots", kind: kindNumber, example: "48",
 		about:  "Hourly snapshots to keep, 0 to 200. At most 350 for all three schedules together",
 		value:  func(s core.SnapshotSpec) any { return s.Hourly },
 		effect: EffectAtOnce, consequence: snapshotsRemain,
 	},
 	{
-		key: "daily_snapshots", kind: kindNumber, example: "7",
+		key: "daily_snapshots", kind: kindNumber, example: "14",
 		about:  "Daily snapshots to keep. They are taken after midnight UTC",
 		value:  func(s core.SnapshotSpec) any { return s.Daily },
 		effect: EffectAtOnce, consequence: snapshotsRemain,
@@ -32,12 +32,30 @@ var snapshotSettings = settingTable[core.SnapshotSpec]{name: "service.volume", s
 	},
 }}
 
+// The snapshots that a volume keeps by default.
+const (
+	defaultHourlySnapshots = 24
+	defaultDailySnapshots  = 7
+)
+
 func readSnapshots(s section) core.SnapshotSpec {
-	return core.SnapshotSpec{
+	keep := core.SnapshotSpec{
 		Hourly: s.number("hourly_snapshots", 0, 0, maxSnapshots),
 		Daily:  s.number("daily_snapshots", 0, 0, maxSnapshots),
 		Weekly: s.number("weekly_snapshots", 0, 0, maxSnapshots),
 	}
+	if s.r.hasFormerDefaults {
+		return keep
+	}
+	// A default gives way to the document's numbers, so that it never makes a document invalid.
+	room := func() int { return max(0, core.ScheduledSnapshots-keep.Hourly-keep.Daily-keep.Weekly) }
+	if !s.has("daily_snapshots") {
+		keep.Daily = min(defaultDailySnapshots, room())
+	}
+	if !s.has("hourly_snapshots") {
+		keep.Hourly = min(defaultHourlySnapshots, room())
+	}
+	return keep
 }
 
 // checkSnapshots reports schedules that keep so many snapshots in total that no node could map the image.

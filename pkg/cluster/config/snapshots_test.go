@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // TestSnapshotsInAll: the kernel maps no image with too many snapshots, so the next failover would find
@@ -41,5 +43,25 @@ port = 80
 	}
 	if _, err := Parse(text, Options{File: "c.toml"}); err != nil {
 		t.Errorf("a stored document: %v", err)
+	}
+}
+
+func TestDefaultSnapshots(t *testing.T) {
+	const image, lun = "pool = \"keepone\"\nimage = \"one\"\n", "lun = \"/dev/disk/by-id/wwn-0x6001405a1b2c3d4e\"\n"
+	for volume, want := range map[string]core.SnapshotSpec{
+		image:                          {Hourly: 24, Daily: 7},
+		lun + "thin = true":            {Hourly: 24, Daily: 7},
+		lun:                            {},
+		image + "hourly_snapshots = 0": {Daily: 7},
+		image + "weekly_snapshots = 4": {Hourly: 24, Daily: 7, Weekly: 4},
+		image + "hourly_snapshots = 0\ndaily_snapshots = 0":     {},
+		image + "daily_snapshots = 200\nweekly_snapshots = 140": {Hourly: 10, Daily: 200, Weekly: 140},
+	} {
+		text := "cluster = \"c\"\n[[node]]\nname = \"a\"\nlinks = [\"10.0.0.1\"]\n[[service]]\nname = \"one\"\n" +
+			"[service.network]\nbridge = \"br0\"\naddresses = [\"10.0.0.9/24\"]\n[service.volume]\n" + volume
+		spec, err := Parse(text, Options{})
+		if err != nil || spec.Services[0].Volume.Snapshots != want {
+			t.Errorf("%q: %+v, %v", volume, spec.Services, err)
+		}
 	}
 }

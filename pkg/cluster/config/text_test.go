@@ -67,7 +67,7 @@ func TestEffectiveParses(t *testing.T) {
 	if changes := Diff(withoutSecrets(spec), withoutSecrets(again)); len(changes) > 0 {
 		t.Errorf("differs: %v", changes)
 	}
-	for _, want := range []string{"1s     suspect", "3s     lease", "3s     down", `mapper = "krbd"`, `mac = "`} {
+	for _, want := range []string{"1s     suspect", "3s     lease", "3s     down", `mapper = "auto"`, `mac = "`} {
 		if !strings.Contains(shown, want) {
 			t.Errorf("%q is missing in\n%s", want, shown)
 		}

@@ -35,6 +35,8 @@ type reader struct {
 	headers    []header // in the order of the file
 	problems   Problems
 	unparsable bool // the text is not valid TOML, so it can't be checked further
+
+	hasFormerDefaults bool // see Options
 }
 
 // header is the start of a [section] or [[section]].

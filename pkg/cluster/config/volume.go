@@ -17,14 +17,13 @@ var volumeSettings = settingTable[core.VolumeSpec]{name: "service.volume", setti
 	},
 	{
 		key: "thin", kind: kindBool, byDefault: "false", example: "true",
-		about:    "Create the volume on the LUN as an LVM thin volume, which supports snapshots",
-		value:    func(v core.VolumeSpec) any { return v.Thin },
-		omitZero: true,
-		effect:   EffectAtOnce, consequence: "an existing volume is not converted",
+		about:  "Create the volume on the LUN as an LVM thin volume, which supports snapshots",
+		value:  func(v core.VolumeSpec) any { return v.Thin },
+		effect: EffectAtOnce, consequence: "an existing volume is not converted",
 	},
 	{
-		key: "pool", kind: kindString, byDefault: isRequired, example: `"rbd"`,
-		about:  "Ceph pool",
+		key: "pool", kind: kindString, byDefault: isRequired, example: `"keepone"`,
+		about:  "Ceph pool. It must not be that of a datastore, whose key is on every hypervisor",
 		value:  func(v core.VolumeSpec) any { return v.Pool },
 		effect: summarized,
 	},
@@ -47,7 +46,7 @@ var volumeSettings = settingTable[core.VolumeSpec]{name: "service.volume", setti
 		effect: EffectStopped, label: "file system",
 	},
 	{
-		key: "mapper", kind: kindString, example: `"auto"`,
+		key: "mapper", kind: kindString, example: `"krbd"`,
 		about:  "`\"krbd\"`: the kernel's RBD client. `\"librbd\"`: a user-space client. `\"auto\"`: each node uses `krbd` if its kernel has the module and supports the Ceph key, and otherwise `librbd`",
 		value:  func(v core.VolumeSpec) any { return v.Mapper },
 		effect: EffectNextStart, consequence: "a restart on the same node keeps the present client",
@@ -97,12 +96,16 @@ func readVolume(s section, owner string) core.VolumeSpec {
 	if s.boolean("thin") {
 		s.problem("thin", s.fullKey("thin")+" applies only to a LUN: an RBD image supports snapshots without it")
 	}
+	defaultMapper := core.MapperAuto
+	if s.r.hasFormerDefaults {
+		defaultMapper = core.MapperKernel
+	}
 	volume := core.VolumeSpec{
-		Pool:      s.required("pool", "rbd"),
+		Pool:      s.required("pool", "keepone"),
 		Namespace: s.str("namespace", ""),
 		Image:     s.required("image", "frontend"),
 		FS:        s.oneOf("fs", "ext4", "ext4", "xfs"),
-		Mapper:    s.oneOf("mapper", core.MapperKernel, core.MapperKernel, core.MapperLibrary, core.MapperAuto),
+		Mapper:    s.oneOf("mapper", defaultMapper, core.MapperKernel, core.MapperLibrary, core.MapperAuto),
 	}
 	volume.Snapshots = readSnapshots(s)
 	if s.has("cache") {

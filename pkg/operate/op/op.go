@@ -178,6 +178,8 @@ type Leave struct {
 type Finalized struct {
 	Version string
 	Same    bool `json:",omitempty"` // the cluster had this level already
+	// Changes lists the settings that have got a new default.
+	Changes string `json:",omitempty"`
 }
 
 // Doctor is the result of `keepone doctor`.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -106,14 +107,36 @@ func (s *Server) readDocument(ask op.Config, growing bool) (newDocument, error) 
 	if err != nil {
 		return newDocument{}, api.Refuse("seal passwords: %v", err)
 	}
-	spec, err := config.Parse(text, config.Options{File: ask.File, Sealed: true, Growing: true})
+	state := s.Cluster.State() // one reading, so that the defaults are those of the version that the change expects
+	spec, err := config.Parse(text, config.Options{File: ask.File, Sealed: true, Growing: true, FormerDefaults: state.Level < core.LevelSafeDefaults})
 	if err == nil {
 		err = config.CheckSealed(text, s.Keys.Unseal)
 	}
 	if err != nil {
 		return newDocument{}, api.Refuse("%v", err)
 	}
-	return compare(s.Cluster.State(), spec, text, ask.Expect), nil
+	return compare(state, spec, text, ask.Expect), nil
+}
+
+// NewDefaults returns the change that gives the cluster document this version's defaults, or nil if it has them. It is a part
+// of core.Finalize.
+func NewDefaults(state core.State) (*core.Configure, error) {
+	if state.Level >= core.LevelSafeDefaults {
+		return nil, nil
+	}
+	read, err := config.Parse(state.Document.Text, config.Options{File: "cluster document", Growing: true})
+	if err != nil {
+		return nil, err
+	}
+	spec := state.Spec
+	spec.Services = slices.Clone(spec.Services)
+	for i, service := range spec.Services {
+		if now := read.Service(service.Name); now != nil {
+			spec.Services[i].Volume.Mapper = now.Volume.Mapper
+			spec.Services[i].Volume.Snapshots = now.Volume.Snapshots
+		}
+	}
+	return new(compare(state, spec, state.Document.Text, 0).command), nil
 }
 
 // compare returns what a document would change. expect is the version that the document is based on, or 0 for the
