@@ -330,6 +330,9 @@ func TestExampleAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, key := range append([]string{"cluster"}, serviceKeys...) {
+		if key == "oneadmin-password" { // accepted only for existing files
+			continue
+		}
 		if !strings.Contains(string(text), "\n"+key+" = ") && !strings.Contains(string(text), "\n# "+key+" = ") {
 			t.Errorf("%s is missing", key)
 		}

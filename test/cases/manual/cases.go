@@ -1,4 +1,4 @@
-// Package manual runs the commands of the tutorial and of the README.
+// Package manual runs the commands of the tutorial, of the README, and of procedures in the manual.
 package manual
 
 import (
@@ -22,5 +22,6 @@ func Cases() []lab.Case {
 			Prepare: harness.GetSSHServer,
 			Run:     func(ctx context.Context, t *lab.T) error { return followReadme(ctx, t.Lab) },
 		},
+		harness.Setup{Form: formInGuestPool, Takes: time.Minute}.Case("manual/move-volume", moveVolume),
 	}
 }

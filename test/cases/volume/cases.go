@@ -4,6 +4,7 @@ package volume
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/harness/pcmk"
@@ -23,6 +24,7 @@ func Cases() []lab.Case {
 		pcmk.Setup{Style: pcmk.StyleOne}.Case("pcmk/volume-rollback", managedRollback),
 		harness.Setup{}.Case("volume/rollback-cut", rollbackCut),
 		harness.Setup{}.Case("volume/snapshot-killed", snapshotKilled),
+		harness.Setup{Edit: withDefaultSnapshots, Takes: 2 * time.Minute}.Case("volume/snapshots-give-way", snapshotsGiveWay),
 		harness.Setup{Edit: func(c *harness.Cluster) {
 			c.Document = strings.NewReplacer("failures = 4\n", "failures = 4\naction = \"warn\"\n", `stop_limit = "10s"`, fmt.Sprintf("stop_limit = %q", killedAfter)).Replace(c.Document)
 		}}.Case("volume/rehearse-booted", rehearseBooted),
