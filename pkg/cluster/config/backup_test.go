@@ -109,7 +109,7 @@ func TestLevelOfPlace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		spec, err := Parse(text, Options{File: "c.toml", Sealed: true})
+		spec, err := Parse(text, Options{File: "c.toml", Sealed: true, FormerDefaults: true})
 		if got := core.LevelOf(core.Configure{Spec: spec}); err != nil || got != c.level {
 			t.Errorf("level %d, want %d: %v", got, c.level, err)
 		}

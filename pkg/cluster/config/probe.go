@@ -76,7 +76,7 @@ var probeSettings = settingTable[core.ProbeSpec]{name: "service.probe", settings
 		key: "action", kind: kindString, byDefault: "restart", example: `"warn"`,
 		about:  "`\"warn\"`: only report a failure",
 		value:  func(p core.ProbeSpec) any { return p.Action },
-		effect: summarized,
+		effect: summarized, showsDefault: true,
 	},
 }}
 
