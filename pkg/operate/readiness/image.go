@@ -20,7 +20,7 @@ func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) st
 	case storage.IsLeft(image.Adoption):
 		return "image " + name + " " + storage.LeftReason(image.Making)
 	case image.Adoption == worker.AdoptionUndone:
-		return fmt.Sprintf("image %s is left over from an adoption that was undone, and the old front-end is running: `rbd rm %[1]s` removes it before another adoption. "+
+		return fmt.Sprintf("image %s is left over from an adoption that was undone, and the old front-end is running: `rbd snap purge %[1]s` and `rbd rm %[1]s` remove it before another adoption. "+
 			"Without Ceph's admin key, add --id and keepone's Ceph user", name)
 	case image.Adoption != "":
 		return fmt.Sprintf("image %s is incomplete: an adoption of a running front-end has been filling it since %s. `keepone adopt` continues it, on the node where it began", name, image.Making)
