@@ -94,7 +94,7 @@ func (w *cephWatch) list(ctx context.Context) error {
 		if !c.IsBrokenWithoutCeph() {
 			continue
 		}
-		logins, err := w.host.CephLogins(ctx, c)
+		logins, err := w.loginsOf(ctx, c)
 		if err != nil {
 			return err
 		}
@@ -107,12 +107,28 @@ func (w *cephWatch) list(ctx context.Context) error {
 	return nil
 }
 
+// loginsOf returns the logins of a copy. Those of a copy that libvirt has forgotten come from the last listing.
+func (w *cephWatch) loginsOf(ctx context.Context, c libvirt.Copy) ([]libvirt.CephLogin, error) {
+	if !c.IsForgotten {
+		return w.host.CephLogins(ctx, c)
+	}
+	var logins []libvirt.CephLogin
+	for login, known := range w.users {
+		if containsRun(known, c) {
+			logins = append(logins, login)
+		}
+	}
+	return logins, nil
+}
+
+func containsRun(copies []libvirt.Copy, c libvirt.Copy) bool {
+	return slices.ContainsFunc(copies, func(other libvirt.Copy) bool { return other.VM == c.VM && other.DomainID == c.DomainID })
+}
+
 // keepRunning updates the listing while libvirt does not respond. Only libvirt knows the logins, so no copy is added.
 func (w *cephWatch) keepRunning(listed libvirt.Writers) {
 	for login, known := range w.users {
-		w.users[login] = slices.DeleteFunc(slices.Clone(listed.Copies), func(c libvirt.Copy) bool {
-			return !slices.ContainsFunc(known, func(k libvirt.Copy) bool { return k.VM == c.VM && k.DomainID == c.DomainID })
-		})
+		w.users[login] = slices.DeleteFunc(slices.Clone(listed.Copies), func(c libvirt.Copy) bool { return !containsRun(known, c) })
 	}
 	w.listed = listed
 	w.listedAt = time.Time{} // the next check tries libvirt again

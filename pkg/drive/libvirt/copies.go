@@ -16,6 +16,8 @@ type Copy struct {
 	Images   []string // its disks on Ceph, as POOL/IMAGE
 	HasTPM   bool
 	PID      int // of its qemu; 0: not known. Only Writers sets it
+	// IsForgotten means that libvirt does not list its qemu, which may be unable to exit. Its DomainID may belong to another VM.
+	IsForgotten bool
 }
 
 // IsBrokenWithoutCeph reports whether the copy has lost a disk if its host is cut off from Ceph, and can be destroyed

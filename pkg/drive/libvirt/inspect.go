@@ -130,3 +130,16 @@ func (h Host) Mounts(ctx context.Context, files []string) (map[string]Mount, err
 	}
 	return all, nil
 }
+
+// KernelBoot returns the ID of the boot of the host's kernel.
+func (h Host) KernelBoot(ctx context.Context) (string, error) {
+	lines, err := h.script(ctx, `echo "keepone-boot $(cat /proc/sys/kernel/random/boot_id)"`)
+	if err != nil {
+		return "", fmt.Errorf("read the boot ID: %w", err)
+	}
+	boot := strings.Join(marked(lines, "keepone-boot "), "")
+	if boot == "" {
+		return "", errors.New("the host does not report its boot ID")
+	}
+	return boot, nil
+}

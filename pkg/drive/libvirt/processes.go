@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -27,7 +28,7 @@ const describeQemu = `{
 	}`
 
 var (
-	qemuPattern       = regexp.MustCompile(`^copy (\d{1,9}) guest=` + namePrefix + `(0|[1-9]\d{0,8}),? /domain-(\d{1,9})-`)
+	qemuPattern       = regexp.MustCompile(`^copy (\d{1,9}) guest=` + namePrefix + `(0|[1-9]\d{0,8})\b,?(?: /domain-(\d{1,9})-)?`)
 	qemuImagesPattern = regexp.MustCompile(`"pool":"([^"]+)","image":"([^"]+)"|file=rbd:(\S+)`)
 )
 
@@ -55,13 +56,18 @@ func parseQemuProcesses(lines []string) []Copy {
 	return all
 }
 
-// addPIDs sets the PID of each copy that has one of the processes.
-func addPIDs(copies, processes []Copy) {
-	for i, c := range copies {
-		for _, p := range processes {
-			if p.VM == c.VM && p.DomainID == c.DomainID {
-				copies[i].PID = p.PID
-			}
+// withProcesses returns the copies that libvirt lists with their PIDs, and one more for each other qemu (I3). libvirt gives up on
+// a qemu that waits for its storage and so does not exit.
+func withProcesses(listed, processes []Copy) []Copy {
+	all := slices.Clone(listed)
+	for _, p := range processes {
+		at := slices.IndexFunc(listed, func(c Copy) bool { return c.VM == p.VM && c.DomainID == p.DomainID })
+		if at >= 0 {
+			all[at].PID = p.PID
+			continue
 		}
+		p.IsForgotten = true
+		all = append(all, p)
 	}
+	return all
 }

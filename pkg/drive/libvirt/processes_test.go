@@ -49,9 +49,50 @@ func TestCopyIsKilledWithoutLibvirt(t *testing.T) {
 }
 
 func TestOnlyTheSameRunGivesItsPID(t *testing.T) {
-	copies := []Copy{{VM: 1, DomainID: 4}, {VM: 2, DomainID: 6}}
-	addPIDs(copies, []Copy{{VM: 1, DomainID: 4, PID: 10}, {VM: 2, DomainID: 5, PID: 20}})
-	if copies[0].PID != 10 || copies[1].PID != 0 {
-		t.Errorf("%+v", copies)
+	listed := []Copy{{VM: 1, DomainID: 4}, {VM: 2, DomainID: 6}}
+	got := withProcesses(listed, []Copy{{VM: 1, DomainID: 4, PID: 10}, {VM: 2, DomainID: 5, PID: 20}})
+	want := []Copy{{VM: 1, DomainID: 4, PID: 10}, {VM: 2, DomainID: 6}, {VM: 2, DomainID: 5, PID: 20, IsForgotten: true}}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v", got)
+	}
+}
+
+// libvirt logs a crash and forgets the domain even if its qemu can't exit yet, because it waits for its storage.
+func TestQemuThatLibvirtHasForgottenIsAWriter(t *testing.T) {
+	for _, process := range []string{"guest=one-7, /domain-4-one-7/master", "guest=one-7,"} {
+		host := scriptedHost(map[string]string{
+			"boot_id":     bootLine + "\nqemu\ncopy 4711 " + process + "\n" + scriptEnd + "\n",
+			"list --name": pausedEnd,
+		})
+		writers, err := host.Writers(t.Context())
+		if err != nil || len(writers.Copies) != 1 || writers.Copies[0].VM != 7 || writers.Copies[0].PID != 4711 {
+			t.Errorf("%s: %+v, %v", process, writers, err)
+		}
+	}
+}
+
+func TestDomainIDOfAForgottenQemuIsNotDestroyed(t *testing.T) {
+	var script string
+	host := Host{Run: func(_ context.Context, argv ...string) ([]byte, error) {
+		script = argv[len(argv)-1]
+		return []byte(scriptEnd), nil
+	}}
+	err := host.Kill(t.Context(), Writers{Copies: []Copy{{DomainID: 4, PID: 4711, IsForgotten: true}}})
+	if err != nil || !strings.Contains(script, "for pid in 4711;") || !strings.Contains(script, "for id in ;") {
+		t.Errorf("%v: %s", err, script)
+	}
+}
+
+// A process loses its command line before it closes its files. This runs the real script with a stand-in for ps.
+func TestExitingQemuIsAWriter(t *testing.T) {
+	const ps = `ps() { case "$*" in *nlwp*) printf '%s\n' '11 Zl 3 [qemu-kvm-one] <defunct>' '12 D 1 [qemu-system-x86]' '13 Z 1 [qemu-kvm-one] <defunct>' ` +
+		`'14 S 1 [kvm-pit/11]' '15 Sl 4 /usr/bin/qemu-kvm-one' '16 D 1 [kvm]';; esac; }; `
+	out, err := Here(t.Context(), "sh", "-c", ps+writersScript)
+	if err != nil {
+		t.Fatal(err)
+	}
+	writers, err := parseWriters(strings.Split(string(out), "\n"))
+	if err != nil || !slices.Equal(writers.Exiting, []int{11, 12, 16}) {
+		t.Errorf("%+v, %v", writers, err)
 	}
 }

@@ -18,6 +18,8 @@ type Writers struct {
 	Uptime int // seconds
 
 	Copies []Copy
+	// Exiting are the processes of qemu that have lost their command line, and so their VM's name, but may still have its disks open.
+	Exiting []int
 	// Deployments are the processes of OpenNebula's driver that are about to start a VM.
 	Deployments []int
 	// Sessions are the processes of OpenNebula's SSH connections. A command may still be on its way to one of them.
@@ -27,12 +29,15 @@ type Writers struct {
 }
 
 // writersScript prints the boot, the script's own process, each process that may matter, and the connections in the states
-// FIN_WAIT1, LAST_ACK and CLOSING that have more than their FIN to send.
+// FIN_WAIT1, LAST_ACK and CLOSING that have more than their FIN to send. ps puts the name of a process without a command line in
+// brackets. A zombie has closed its files only if it has no other thread.
 const writersScript = `echo "boot $(cat /proc/sys/kernel/random/boot_id) $(cut -d. -f1 /proc/uptime) $$"
 processes=$(ps -e -ww -o pid= -o ppid= -o user:32= -o args=) || exit
 printf '%s\n' "$processes" | awk '
 	$4 ~ /qemu|kvm$/ && / guest=one-/ ` + describeQemu + `
 	$3 == "oneadmin" || /virsh|\/vmm\// { $1 = $1; print "process", substr($0, 1, 160) }' || exit
+processes=$(ps -e -o pid= -o stat= -o nlwp= -o args=) || exit
+printf '%s\n' "$processes" | awk '$4 ~ /^\[(qemu|kvm\])/ && !($2 ~ /^Z/ && $3 <= 1) { print "exiting", $1 }' || exit
 cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk '$4 ~ /^(04|09|0B)$/ && $5 !~ /^0000000[01]:/ { sub(/.*:/, "", $3); print "unsent", $3 }' || exit`
 
 // Writers lists the writers on the host. A host on which no VM has a process needs no working libvirt for that. Otherwise
@@ -52,7 +57,7 @@ func (h Host) Writers(ctx context.Context) (Writers, error) {
 	if err != nil && (slices.Contains(lines, "qemu") || !h.isLibvirtStopped(ctx)) {
 		return Writers{}, &IncompleteListing{Writers: Writers{Boot: found.Boot, Uptime: found.Uptime, Copies: processes}, Cause: err}
 	}
-	addPIDs(found.Copies, processes)
+	found.Copies = withProcesses(found.Copies, processes)
 	return found, nil
 }
 
@@ -75,6 +80,7 @@ type process struct {
 var (
 	bootPattern       = regexp.MustCompile(`^boot ([0-9a-f-]{36}) (\d{1,10}) (\d{1,9})$`)
 	processPattern    = regexp.MustCompile(`^process (\d{1,9}) (\d{1,9}) (\S+) (.*)$`)
+	exitingPattern    = regexp.MustCompile(`^exiting (\d{1,9})$`)
 	unsentPattern     = regexp.MustCompile(`^unsent ([0-9A-F]{4})$`)
 	sessionPattern    = regexp.MustCompile(`^sshd(-session)?: oneadmin(@notty)?$`)
 	deploymentPattern = regexp.MustCompile(`^(\S*(sh|ruby) )?\S*/vmm/[^/ ]+/(deploy|restore)\b|^\S*virsh (.* )?(create|restore) `)
@@ -95,6 +101,10 @@ func parseWriters(lines []string) (Writers, error) {
 			pid, _ := strconv.Atoi(match[1])
 			parent, _ := strconv.Atoi(match[2])
 			processes[pid] = process{parent: parent, user: match[3], command: match[4]}
+		}
+		if match := exitingPattern.FindStringSubmatch(line); match != nil {
+			pid, _ := strconv.Atoi(match[1])
+			found.Exiting = append(found.Exiting, pid)
 		}
 		if match := unsentPattern.FindStringSubmatch(line); match != nil {
 			port, _ := strconv.ParseUint(match[1], 16, 16)
@@ -147,7 +157,9 @@ func (h Host) Kill(ctx context.Context, w Writers) error {
 		pids = append(pids, strconv.Itoa(pid))
 	}
 	for _, c := range w.Copies {
-		domains = append(domains, strconv.Itoa(c.DomainID))
+		if !c.IsForgotten {
+			domains = append(domains, strconv.Itoa(c.DomainID))
+		}
 		if c.PID > 0 { // libvirt may hang. It is still needed where qemu runs as another user
 			pids = append(pids, strconv.Itoa(c.PID))
 		}

@@ -72,7 +72,7 @@ func TestWritersAreListedCompletelyOrNotAtAll(t *testing.T) {
 	}{
 		"two VMs": {
 			map[string]string{"boot_id": bootLine + end, "list --name": pausedEnd + " one-7 one-8", "dumpxml": describedDomains + end},
-			"[{7 4 [one/one-3-7-0] true 0} {8 5 [] false 0}]",
+			"[{7 4 [one/one-3-7-0] true 0 false} {8 5 [] false 0 false}]",
 		},
 		"a VM is not described": {
 			map[string]string{"boot_id": bootLine + end, "list --name": pausedEnd + " one-7 one-8 one-9", "dumpxml": describedDomains + end}, "error",

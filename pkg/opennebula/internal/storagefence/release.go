@@ -107,6 +107,8 @@ func (k *Keeper) clean(ctx context.Context, r *record, host Host, writers libvir
 	switch left := oldWriters(writers, r.StorageFence); {
 	case len(left.Copies) > 0:
 		return fmt.Errorf("the old copy one-%d still runs", left.Copies[0].VM)
+	case len(left.Exiting) > 0:
+		return fmt.Errorf("its qemu with the process ID %d can't exit. Repair its storage, or reboot it", left.Exiting[0])
 	case len(left.Deployments) > 0:
 		return fmt.Errorf("process %d is still deploying a VM", left.Deployments[0])
 	case slices.ContainsFunc(left.UnsentTo, cephmon.IsOSDPort):

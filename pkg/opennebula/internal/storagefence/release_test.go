@@ -40,6 +40,7 @@ func TestNoReleaseWhileSomethingCanWrite(t *testing.T) {
 	for says, given := range map[string]func(*world){
 		"one-1 still runs": func(w *world) { w.survivors.Copies = w.writers.Copies },
 		"still deploying":  func(w *world) { w.survivors.Deployments = []int{10} },
+		"can't exit":       func(w *world) { w.survivors.Exiting = []int{12} },
 		"still sending":    func(w *world) { w.survivors.UnsentTo = []uint16{6800} },
 		"broken": func(w *world) {
 			w.during["Kill"] = func() error { w.breaks("Writers", errBroken); return nil }
