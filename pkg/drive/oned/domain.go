@@ -34,7 +34,10 @@ func (n Needs) Vouches(name string) bool {
 // Domain is what the XML of a running VM shows beyond its template.
 type Domain struct {
 	Unknown []Part
-	// Files are in the VM's directory, and the VM writes them. Another host has them only on a shared file system.
+	// WritesOutside names a part through which the VM may write to something else than the RBD images of its template, or is
+	// empty. It does not cover Variables, which may have a copy on each host.
+	WritesOutside string
+	// Files are in the VM's directory or its images, and the VM writes them. Another host has them only on a shared file system.
 	Files []string
 	// Variables is the file of its UEFI variables if that is in the VM's directory. Files contains it too.
 	Variables string
@@ -48,6 +51,7 @@ type domainReader struct {
 	Domain
 	vm    int
 	needs Needs
+	disks []string // see Details.knownDisks
 }
 
 // ReadDomain compares the output of `virsh dumpxml` for a VM with its template.
@@ -56,12 +60,13 @@ func (d Details) ReadDomain(vm int, text string) (Domain, error) {
 	if err := xml.Unmarshal([]byte(text), &root); err != nil {
 		return Domain{}, fmt.Errorf("read the domain of VM %d: %w", vm, err)
 	}
-	r := domainReader{vm: vm, needs: d.Needs}
+	r := domainReader{vm: vm, needs: d.Needs, disks: d.knownDisks()}
 	for _, driver := range d.Needs.Drivers {
 		r.require(slices.Contains(portableDrivers, driver), "driver", driver)
 	}
 	for _, e := range root.Children {
 		r.readSetting(e)
+		r.WritesOutside = cmp.Or(r.WritesOutside, r.writingPart(e))
 	}
 	return r.Domain, nil
 }
@@ -171,15 +176,21 @@ func (r *domainReader) readDisk(e domainElement) {
 	case e.Type == "file" && !e.has("readonly"):
 		r.addFile("disk", path)
 	default: // OpenNebula creates the context and the links to images again
-		r.require(r.isOwn(path), "disk", cmp.Or(path, e.Type))
+		r.require(r.isOwn(path) || r.isImage(path), "disk", cmp.Or(path, e.Type))
 	}
 }
 
 func (r *domainReader) addFile(name, path string) {
-	r.require(r.isOwn(path), name, path)
-	if r.isOwn(path) {
+	isKnown := r.isOwn(path) || r.isImage(path)
+	r.require(isKnown, name, path)
+	if isKnown {
 		r.Files = append(r.Files, path)
 	}
+}
+
+// isImage reports whether a file belongs to an image of the VM's template.
+func (r *domainReader) isImage(path string) bool {
+	return slices.ContainsFunc(r.disks, func(image string) bool { return isFileOf(image, path) })
 }
 
 // vmDirectory matches a path below DATASTORE/VM.

@@ -58,9 +58,12 @@ type PersistentDisk struct {
 // IsAmong reports whether the disk is one of the sources that libvirt lists for a VM.
 func (d PersistentDisk) IsAmong(sources []string) bool {
 	return slices.ContainsFunc(sources, func(source string) bool {
-		return source == d.Source || strings.HasSuffix(source, "/"+d.File)
+		return d.IsImage(source) || linkOf(source) == d.File
 	})
 }
+
+// IsImage reports whether a source that libvirt lists, for any VM, is the image of the disk.
+func (d PersistentDisk) IsImage(source string) bool { return isFileOf(d.Source, source) }
 
 // Size is an amount of memory and processors, in the units of OpenNebula's hosts.
 type Size struct {

@@ -30,7 +30,7 @@ func (f Comparison) takenDisks(vm int) string {
 	for _, disk := range f.Details[vm].Needs.Persistent {
 		for _, place := range f.Places {
 			for _, other := range place.VMs {
-				if other.ID != vm && other.Disks != nil && slices.Contains(other.Disks.Sources, disk.Source) {
+				if other.ID != vm && other.Disks != nil && slices.ContainsFunc(other.Disks.Sources, disk.IsImage) {
 					taken = append(taken, fmt.Sprintf("VM %d on %s uses its disk %s", other.ID, place.Name, disk.Source))
 				}
 			}
