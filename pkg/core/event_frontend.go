@@ -17,5 +17,6 @@ const (
 	EventProtected   EventKind = "protected"   // those VMs are protected again
 )
 
-// EventCrash records that VMs have crashed on a healthy host. The holder of the front-end adds it from LevelPatience on.
+// EventCrash records that VMs have crashed on a healthy host, or that keepone has killed a second copy there. The holder of the
+// front-end adds it from LevelPatience on.
 const EventCrash EventKind = "crash"

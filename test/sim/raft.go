@@ -94,7 +94,7 @@ func newRaft(w *World, spec core.Spec) *raft {
 		found(core.IssueToken{ID: id, Hash: id, Node: n.name, For: time.Hour})
 		found(core.Join{Node: n.name, Incarnation: "1", TokenID: id, TokenHash: id, Level: level})
 	}
-	for _, c := range w.cloud.founding(&state) {
+	for _, c := range slices.Concat(w.cloud.founding(&state), w.cloud.firstInspection(&state)) {
 		found(c)
 	}
 	r.states = []*core.State{&state}

@@ -31,7 +31,7 @@ func (f Facts) host(h oned.Host) host {
 			all.vms = append(all.vms, vm)
 		}
 	}
-	name, known := f.State.Spec.MachineOf(h.Name)
+	name, known := opennebula.MachineOf(&f.State, h.Name)
 	if !known {
 		return all
 	}

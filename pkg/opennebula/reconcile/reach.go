@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 const (
@@ -44,7 +45,7 @@ func (r Reach) since(host int, age time.Duration) bool {
 func (f Facts) othersAnswer(host int) bool {
 	ownNode, unknown := false, 0
 	for _, other := range f.Hosts {
-		machine, known := f.State.Spec.MachineOf(other.Name)
+		machine, known := opennebula.MachineOf(&f.State, other.Name)
 		own := known && machine == f.Reach.Holder
 		ownNode = ownNode || own
 		_, recorded := f.Reach.Heard[other.ID]
@@ -95,7 +96,7 @@ func (r Reach) cutOff() string {
 // hostOf returns OpenNebula's host that is the machine.
 func (f Facts) hostOf(machine core.NodeName) (oned.Host, bool) {
 	for _, h := range f.Hosts {
-		if name, known := f.State.Spec.MachineOf(h.Name); known && name == machine {
+		if name, known := opennebula.MachineOf(&f.State, h.Name); known && name == machine {
 			return h, true
 		}
 	}

@@ -114,7 +114,7 @@ func withWait(found []Finding, wait Finding) []Finding {
 }
 
 func (f Facts) findingOfWait(vm oned.VM, wait opennebula.Wait) Finding {
-	machine, _ := f.State.Spec.MachineOf(vm.Host)
+	machine, _ := opennebula.MachineOf(&f.State, vm.Host)
 	one := Finding{HostID: vm.HostID, InStatus: true, Finding: opennebula.Finding{
 		Host: vm.Host, Node: machine, VM: vm.ID, Name: vm.Name, State: vmstate.OfListed(vm).Name,
 		Needs: opennebula.NeedsWait, Reason: "keepone starts it as soon as it can: " + wait.Reason,

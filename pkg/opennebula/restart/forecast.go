@@ -147,7 +147,7 @@ func (s *inventory) simulateLoss(lost *host, results requirementResults) (powere
 		if d.outcome == waiting {
 			poweredOff.kinds[vm.ID] = c.kindOfWait(d)
 		}
-		if d.moves && !vmstate.WritesOnlyToCeph(c.details, lost.Offer) {
+		if d.moves && s.uncutWrites(vm.ID, lost) != "" {
 			uncovered = append(uncovered, vm.ID)
 		}
 	}
@@ -157,11 +157,7 @@ func (s *inventory) simulateLoss(lost *host, results requirementResults) (powere
 		return poweredOff, poweredOff
 	}
 	for _, vm := range uncovered {
-		cause := "its storage is not all on Ceph"
-		if s.Details[vm].RawOn(lost.Offer).MayWrite {
-			cause = "a RAW section may let it write outside of Ceph"
-		}
-		cutOff.plan[vm] = waitFor(opennebula.ForProof, "%s, so only a switched PDU protects it from a pulled plug", cause)
+		cutOff.plan[vm] = waitFor(opennebula.ForProof, "%s, so only a switched PDU protects it from a pulled plug", s.uncutWrites(vm, lost))
 		cutOff.kinds[vm] = opennebula.ReasonOutsideCeph
 	}
 	s.placeSimulated(cutOff, lost, records, results)

@@ -23,6 +23,7 @@ const maxReason = 160
 type inventory struct {
 	cloud.Inventory
 	missingLinks protection.MissingLinks
+	writes       opennebula.Writes
 	now          time.Time // by the clock of this node, which is also OpenNebula's
 	at           core.Time // the same moment
 	started      time.Time // of the front-end. Operations that began before have lost their driver
@@ -108,7 +109,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 	s := &inventory{
 		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started, history: state.History,
 		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
-		missingLinks: protection.MissingLinksOf(state, r.Service),
+		missingLinks: protection.MissingLinksOf(state, r.Service), writes: opennebula.WritesOf(state, r.Service),
 	}
 	s.restarts = r.countRestarts(state, s.at)
 	if turn := state.Services[r.Service].TurnedBack; turn.Cause != "" {
@@ -119,7 +120,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 		return nil, err
 	}
 	s.Inventory = cloud.Inventory{Hosts: offers, Details: map[int]oned.Details{}}
-	s.hosts = matchHosts(&state.Spec, s.Hosts, machines)
+	s.hosts = matchHosts(state, s.Hosts, machines)
 	if err := r.listVMs(ctx, state, s, losses); err != nil {
 		return nil, err
 	}
@@ -134,11 +135,11 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 }
 
 // matchHosts pairs each host of OpenNebula with its machine.
-func matchHosts(spec *core.Spec, offers []oned.Offer, machines []power.Machine) []*host {
+func matchHosts(state *core.State, offers []oned.Offer, machines []power.Machine) []*host {
 	names := make([]core.NodeName, len(offers))
 	hostsNamed := map[core.NodeName]int{}
 	for i, offer := range offers {
-		names[i], _ = spec.MachineOf(offer.Name)
+		names[i], _ = opennebula.MachineOf(state, offer.Name)
 		hostsNamed[names[i]]++
 	}
 	var hosts []*host

@@ -172,8 +172,8 @@ func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory,
 	}
 	r.ask(ctx, s, needed, anyMoves)
 	p = r.planFor(state, s, losses)
-	r.holdOnBusyHosts(ctx, s, p) // I3
-	return p, nil
+	r.holdForOldWriters(ctx, state, s, p) // I3
+	return p, r.storeDepartures(ctx, s, p)
 }
 
 // isNewAndLarge reports whether the host is off with more VMs than one report covers, none of which has been handled yet.

@@ -11,7 +11,8 @@
 //	hypervisors.go  asks the hosts which VMs they run
 //	policy.go       decides about one VM, from the table in package vmstate; does no I/O
 //	retry.go        decides about a VM whose start has failed; does no I/O
-//	leave.go        checks that its host is not about to start such a VM
+//	old_writers.go  checks that nothing on a host that is up still writes for a VM, or is about to start it
+//	late_start.go   destroys a copy that such a host starts after the VM has left it
 //	order.go        makes VMs wait for those with a higher priority
 //	place.go        chooses the hosts; does no I/O
 //	update.go       enters the decisions into the row of a loss
@@ -35,8 +36,8 @@
 //	unmanaged.go    and for `keepone assess`
 //
 // A VM starts on another host only if no host reports it, and its own host is proven off as a whole, is cut off from all the
-// VM's disks, or confirms that a start has failed (I3). Every other start is on the host that OpenNebula has for the VM, whose
-// hypervisor refuses a second copy.
+// VM's disks, or confirms that nothing there writes for the VM (I3). vmstate.UncutWrites decides for which VMs Ceph's blocklist
+// is enough. Every other start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second copy.
 package restart
 
 import (
@@ -104,6 +105,10 @@ type Cluster interface {
 type Machines interface {
 	// Domains queries a hypervisor for its VMs. node is empty for a host that does not run keeponed.
 	Domains(ctx context.Context, node core.NodeName, host string) (libvirt.Domains, error)
+	// Writers lists the deployments in progress on a host, and after that its VMs.
+	Writers(ctx context.Context, host string) (libvirt.Writers, error)
+	// Kill kills what a recent listing of the host contains.
+	Kill(ctx context.Context, host string, listed libvirt.Writers) error
 	// IsOff reads a BMC.
 	IsOff(context.Context, core.NodeName) (bool, error)
 	// Fence returns nil when the host is proven off, and otherwise why it is not.
@@ -221,6 +226,7 @@ func (r *Restarter) Run(ctx context.Context) {
 	defer r.powerReader().Start(ctx)()
 	watching, stopWatching := clock.WithCancel(ctx)
 	defer clock.Go(watching, r.watchCrashes)()
+	defer clock.Go(watching, r.watchLateStarts)()
 	defer stopWatching()
 	var seen string
 	var news, next time.Time // of the last change; of the next pass, zero: none

@@ -2,6 +2,7 @@ package restart
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -88,6 +89,9 @@ func (c vmCase) startHere(command vmstate.Command) decision {
 		cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula gives no reason")
 		d = waitFor(opennebula.ForOperator, "it does not start on %s: %s. keepone keeps trying%s",
 			c.own.Name, core.Truncate(cause, maxReason), adviceToTryNow(command))
+		if stays := c.whyItStays(); stays != "" {
+			d.reason += ". " + stays
+		}
 		d.keepsFailing = true
 	}
 	if !isRetry(command) || c.record.attempts.isDue(c.now) {
@@ -146,6 +150,8 @@ func (c vmCase) mayLeaveLiveHost() bool {
 		return false
 	case c.state.HasDriver(), tried.mayHaveDriver, c.record.unanswered: // I3: only its own hypervisor refuses a second copy
 		return false
+	case c.whyItStays() != "": // I3
+		return false
 	case c.stopped.has(c.id) && (!c.stopped.mayMove || c.now.Sub(tried.first) < stayAfterOutage):
 		return false
 	}
@@ -154,4 +160,14 @@ func (c vmCase) mayLeaveLiveHost() bool {
 		return vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id)) == ""
 	}
 	return false
+}
+
+// whyItStays returns a sentence if the VM's earlier process on its host keeps it there, and otherwise "".
+func (c vmCase) whyItStays() string {
+	uncut := c.uncutWrites(c.id, c.own)
+	isTiedAnyway := vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id)) != ""
+	if uncut == "" || isTiedAnyway || !c.mayHaveLeftWrites(c.id, c.own) {
+		return ""
+	}
+	return fmt.Sprintf("It can move only after a reboot or a fence of %s, where its last writes may still be queued, because %s", c.own.Name, uncut)
 }

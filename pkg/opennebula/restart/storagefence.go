@@ -240,7 +240,7 @@ func (s *inventory) fenceVM(vm int, h *host) storagefence.VM {
 	mayRun, ran := s.machinesOf(d)
 	return storagefence.VM{
 		ID: vm, Images: d.Needs.WritableImages(), MayRunOn: mayRun, RanOn: ran,
-		CanMove: vmstate.WritesOnlyToCeph(d, h.Offer) && vmstate.Obstacle(d, h.Offer, s.Storage.For(vm)) == "",
+		CanMove: s.uncutWrites(vm, h) == "" && vmstate.Obstacle(d, h.Offer, s.Storage.For(vm)) == "",
 		IsNew:   vmstate.Of(d).Phase == vmstate.Preparing && !vmstate.HasEverRun(d),
 	}
 }
@@ -351,7 +351,7 @@ func hasFailedToResume(d oned.Details) bool {
 // does not cover (I3).
 func (s *inventory) hostFor(vm, id int) *host {
 	h := s.host(id)
-	if !h.machine.IsCutOff() || (h.machine.Fence.Covers(vm) && vmstate.WritesOnlyToCeph(s.Details[vm], h.Offer)) {
+	if !h.machine.IsCutOff() || (h.machine.Fence.Covers(vm) && s.uncutWrites(vm, h) == "") {
 		return h
 	}
 	silent := *h
@@ -367,6 +367,7 @@ func (c vmCase) host(id int) *host { return c.hostFor(c.id, id) }
 func (c vmCase) waitForOwnHost() decision {
 	machine := c.inventory.host(c.own.ID).machine
 	obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id))
+	uncut := c.uncutWrites(c.id, c.own)
 	switch {
 	case machine.IsBeingReleased():
 		return waitFor(opennebula.ForHost, "%s is back, and is still cut off from Ceph", c.own.Name)
@@ -376,7 +377,9 @@ func (c vmCase) waitForOwnHost() decision {
 		return waitFor(opennebula.ForHost, "%s", obstacle)
 	case slices.Contains(machine.Fence.Missed, c.id):
 		return waitFor(opennebula.ForProof, "it may still run on %s, and reach Ceph from an address that is not blocked", c.own.Name)
-	case !vmstate.WritesOnlyToCeph(c.details, c.own.Offer), slices.Contains(machine.Fence.Foreign, c.id):
+	case uncut != "":
+		return waitFor(opennebula.ForProof, "it may still run on %s, and %s", c.own.Name, uncut)
+	case slices.Contains(machine.Fence.Foreign, c.id):
 		return waitFor(opennebula.ForProof, "it may still run on %s, and its data is not all on keepone's Ceph cluster", c.own.Name)
 	}
 	return decision{} // the fence is being extended to this VM

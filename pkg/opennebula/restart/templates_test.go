@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"encoding/json"
 	"fmt"
 	"html"
 	"io"
@@ -66,13 +67,9 @@ func (c xmlCloud) forecast(t *testing.T) protection.VM {
 	var cluster *world
 	inWorld(t, func(w *world) { cluster = w })
 	cluster.state.Level = core.Level
-	store, err := c.missing.Store(&cluster.state, "one")
-	if store != nil && err == nil {
-		cluster.state, err = core.Apply(cluster.state, core.Entry{Command: store})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	missing, _ := json.Marshal(c.missing)
+	cluster.state.Tables["missing-links"] = map[string]core.Row{"one": {Version: 1, Value: string(missing)}}
+	cluster.editWrites(func(writes *opennebula.Writes) { writes.OnlyCeph = []int{0} })
 	r := &Restarter{Node: "n2", Service: "one", Cluster: cluster, Cloud: c.client(t), Log: slog.New(slog.DiscardHandler)}
 	all, err := r.ForecastAll(t.Context(), &cluster.state, cluster.OwnView(cluster.state))
 	if err != nil || len(all.VMs) != 1 {

@@ -45,6 +45,7 @@ func (u Unmanaged) Protection(ctx context.Context) (opennebula.ProtectionReport,
 	inspector := protection.Inspector{Reach: u.reachUnlessSilent}
 	in := protection.Input{Inspected: inspector.Inspect(ctx, forecast), Unmanaged: &protection.Unmanaged{CephStops: u.CephStops}}
 	s.missingLinks = s.missingLinks.Update(forecast, in.Inspected.Links)
+	s.writes = in.Inspected.UpdateWrites(s.writes, forecast)
 	if in.Forecast, err = s.forecastAll(ctx); err != nil {
 		return opennebula.ProtectionReport{}, err
 	}

@@ -67,6 +67,8 @@ type worldHost struct {
 	crashes      []libvirt.Crash
 	crashPolls   int
 	refusesFiles bool
+	exiting      []int    // processes of qemu without a name
+	unsentTo     []uint16 // ports
 }
 
 var errBroken = errors.New("broken")
@@ -83,6 +85,8 @@ type worldVM struct {
 	unlisted  bool  // missing in its host's list, as in a damaged database
 	reads     int   // of its details
 	copied    vmstate.HostFiles
+	// forgottenOn are the hosts with a qemu of it that libvirt does not list.
+	forgottenOn []int
 }
 
 // inWorld runs a test in virtual time, an hour after the front-end's start.
@@ -225,7 +229,17 @@ func (w *world) addVM(state string, host int) *worldVM {
 	}
 	vm.set(state)
 	w.vms = append(w.vms, vm)
+	w.editWrites(func(writes *opennebula.Writes) { writes.OnlyCeph = append(writes.OnlyCeph, len(w.vms)-1) })
 	return vm
+}
+
+// editWrites changes what the inspections have stored. The caller holds the mutex if a Restarter runs.
+func (w *world) editWrites(edit func(*opennebula.Writes)) {
+	writes := opennebula.WritesOf(&w.state, "one")
+	edit(&writes)
+	command, _ := opennebula.VMWrites.Put(&w.state, "one", writes)
+	w.state.Tables = maps.Clone(w.state.Tables)
+	w.state.Tables[command.Table] = map[string]core.Row{"one": {Version: 1, Value: command.Value}}
 }
 
 func (vm *worldVM) set(state string) { vm.State, vm.LCM = stateNumbers(state) }
@@ -420,7 +434,7 @@ func (w *world) Writers(_ context.Context, name string) (libvirt.Writers, error)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	h := w.hostNamed(name)
-	var writers libvirt.Writers
+	writers := libvirt.Writers{Exiting: h.exiting, UnsentTo: h.unsentTo}
 	for id, vm := range w.vms {
 		if slices.Contains(vm.deploysOn, h.ID) {
 			writers.Deployments = append(writers.Deployments, 1000+id)
@@ -428,11 +442,25 @@ func (w *world) Writers(_ context.Context, name string) (libvirt.Writers, error)
 		if slices.Contains(vm.runsOn, h.ID) {
 			writers.Copies = append(writers.Copies, libvirt.Copy{VM: id})
 		}
+		if slices.Contains(vm.forgottenOn, h.ID) {
+			writers.Copies = append(writers.Copies, libvirt.Copy{VM: id, PID: 4711, IsForgotten: true})
+		}
 	}
 	if h.libvirtDown || h.sshDown {
 		return libvirt.Writers{}, errors.New("connection refused")
 	}
 	return writers, nil
+}
+
+func (w *world) Kill(_ context.Context, name string, listed libvirt.Writers) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, c := range listed.Copies {
+		vm := w.vms[c.VM]
+		w.sent = append(w.sent, fmt.Sprintf("kill %s on %s", vm.name, name))
+		vm.runsOn = slices.DeleteFunc(vm.runsOn, func(host int) bool { return host == w.hostNamed(name).ID })
+	}
+	return nil
 }
 
 func (w *world) StopIncoming(_ context.Context, name string, id int) error {

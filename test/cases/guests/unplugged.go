@@ -101,6 +101,7 @@ func diskWasNeverWritten(ctx context.Context, s *cloud.Estate) error {
 	return harness.InTurn(
 		func() error { return errors.Join(s.HoldGuestWrites(0, true), deployOnly(ctx, s, n)) },
 		func() error { return s.AwaitLife(ctx, 0, 0, "its boot", func(lab.GuestLife) bool { return true }) },
+		func() error { return errors.Join(s.AwaitGuests(ctx, ids, nil), s.AwaitInspected(ctx)) },
 		func() error { return errors.Join(maintenance("on", "--for", "10m"), n.Stop(ctx, lab.Daemon)) },
 		func() error { return n.Isolate(ctx, lab.AllLinks, lab.BothWays) },
 		func() error { return awaitNoClient(ctx, s, image) },
@@ -121,13 +122,12 @@ func diskWasNeverWritten(ctx context.Context, s *cloud.Estate) error {
 // deploymentsInFlight has two deployments that hang on the host. One continues while the host is cut off, the other one would
 // continue after its release.
 func deploymentsInFlight(ctx context.Context, s *cloud.Estate) error {
-	n, _, err := fenceableVictim(ctx, s)
+	n, ids, err := fenceableVictim(ctx, s, "", "") // a VM that keepone has never seen running would wait for a proof
 	if err != nil {
 		return err
 	}
-	ids := []int{0, 1}
 	for _, id := range ids {
-		if err := errors.Join(s.HoldDeployment(id, n, true), deployOnly(ctx, s, n)); err != nil {
+		if err := resumeAndHang(ctx, s, n, id); err != nil {
 			return err
 		}
 	}

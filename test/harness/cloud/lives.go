@@ -2,12 +2,14 @@ package cloud
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -62,9 +64,38 @@ func (o *Cloud) GuestStarts(id int) ([]string, error) {
 	return starts, err
 }
 
-// AwaitAddressesKnown waits until keepone could cut off each host. It finds their addresses after the setup and after a boot.
+// AwaitAddressesKnown waits until keepone could cut off each host, and restart its VMs. It finds the addresses after the setup and
+// after a boot.
 func (s *Estate) AwaitAddressesKnown(ctx context.Context) error {
-	return s.AwaitPrinted(ctx, "opennebula setup "+harness.Service+" --check", "Each host is checked")
+	if err := s.AwaitPrinted(ctx, "opennebula setup "+harness.Service+" --check", "Each host is checked"); err != nil {
+		return err
+	}
+	return s.AwaitInspected(ctx)
+}
+
+// AwaitInspected waits until keepone has read the devices of the VMs that run. Until then they do not move after a storage fence.
+func (s *Estate) AwaitInspected(ctx context.Context) error {
+	return harness.Await(ctx, RestartLimit, "the inspection of the VMs", func() error {
+		guests, err := s.Guests(ctx)
+		if err != nil {
+			return err
+		}
+		out, _ := s.AnyUp(s.Away...).Exec(ctx, s.Program(), "vm", "list", "-o", "json") // the output shows a failure too
+		var list opennebula.VMList
+		if err := json.Unmarshal([]byte(out), &list); err != nil {
+			return err
+		}
+		isUninspected := func(r opennebula.Reason) bool { return r.Kind == opennebula.ReasonNotInspected }
+		for _, g := range guests {
+			isInspected := slices.ContainsFunc(list.VMs, func(vm opennebula.VMProtection) bool {
+				return vm.ID == g.ID && vm.State == "RUNNING" && !slices.ContainsFunc(vm.Reasons, isUninspected)
+			})
+			if g.State == GuestActive && g.LCM == GuestRunning && !isInspected {
+				return fmt.Errorf("virtual machine %d is not inspected: %s", g.ID, out)
+			}
+		}
+		return nil
+	})
 }
 
 // AwaitLife waits until a boot of a real guest exists and meets a condition.

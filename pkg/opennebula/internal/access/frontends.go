@@ -36,9 +36,9 @@ func (d *Daemon) HostOf(ctx context.Context, client *oned.Client, service core.S
 	if err != nil {
 		return oned.Host{}, false, Unanswered(service, err)
 	}
-	spec := d.Cluster.State().Spec
+	state := d.Cluster.State()
 	at := slices.IndexFunc(hosts, func(h oned.Host) bool {
-		name, known := spec.MachineOf(h.Name)
+		name, known := opennebula.MachineOf(&state, h.Name)
 		return known && name == node
 	})
 	if at < 0 {

@@ -89,7 +89,7 @@ func (s *Server) enableMarkedHosts(ctx context.Context, service core.ServiceName
 	hosts, err := client.Hosts(reading)
 	for _, host := range hosts {
 		state := s.Cluster.State() // the previous host may have taken minutes
-		node, _ := state.Spec.MachineOf(host.Name)
+		node, _ := opennebula.MachineOf(&state, host.Name)
 		if !marked[host.ID] || !slices.Contains(s.nodesInUse(ctx, &state, service), node) {
 			continue
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -102,7 +103,7 @@ func (s *Server) withFacts(ctx context.Context, state *core.State, i core.Interv
 		i.Impact = new(s.ImpactOf(ctx, *state, i.Machine))
 		return i
 	}
-	stake, err := readStake(ctx, cloud, &state.Spec, i.Machine)
+	stake, err := readStake(ctx, cloud, state, i.Machine)
 	impact := failedImpact(err)
 	if err == nil {
 		i.NoGain = !stake.mayMove
@@ -120,7 +121,7 @@ type stake struct {
 	mayMove bool
 }
 
-func readStake(ctx context.Context, cloud restart.Reader, spec *core.Spec, machine core.NodeName) (stake, error) {
+func readStake(ctx context.Context, cloud restart.Reader, state *core.State, machine core.NodeName) (stake, error) {
 	ctx, cancel := clock.WithTimeout(ctx, impactTimeout)
 	defer cancel()
 	hosts, err := cloud.Offers(ctx)
@@ -130,7 +131,7 @@ func readStake(ctx context.Context, cloud restart.Reader, spec *core.Spec, machi
 	var own, counted []int
 	hasOtherHost := false
 	for _, h := range hosts {
-		if name, _ := spec.MachineOf(h.Name); name == machine {
+		if name, _ := opennebula.MachineOf(state, h.Name); name == machine {
 			own = append(own, h.ID)
 			counted = append(counted, h.VMs...) // includes those that are migrating away
 		} else if h.State == oned.HostMonitored {

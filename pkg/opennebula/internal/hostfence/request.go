@@ -170,7 +170,7 @@ func (s *Server) machineOf(service core.ServiceName, host string) (core.NodeName
 	if g := state.Services[service].Grant; g == nil || g.Node != s.Node {
 		return "", api.Refuse("nothing was done, because %s is leaving %s: try again when it runs on another node", service, s.Node)
 	}
-	machine, known := state.Spec.MachineOf(host)
+	machine, known := opennebula.MachineOf(&state, host)
 	if !known {
 		return "", api.Refuse("keepone does not know the host %q: set host_name of its [[node]] in the cluster document, or add a [[host]]", core.Truncate(host, access.MaxHostName))
 	}

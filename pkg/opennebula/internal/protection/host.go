@@ -25,7 +25,7 @@ type hostLoss struct {
 // assessHost returns the host without its VMs. obstacle is that of its storage fence.
 func (in *Input) assessHost(h Host, obstacle opennebula.FenceObstacle) (*hostLoss, error) {
 	state := &in.Snapshot.State
-	machine, isListed := state.Spec.MachineOf(h.Name)
+	machine, isListed := opennebula.MachineOf(state, h.Name)
 	loss := &hostLoss{HostProtection: opennebula.HostProtection{
 		Service: string(in.Service), ID: h.ID, Name: core.Truncate(h.Name, maxName), Machine: string(machine), State: h.State.String(),
 		Heartbeats: heartbeatsOf(h.Machine), FreeMemory: h.Free.Memory << 10, Memory: h.Memory << 10,
@@ -71,6 +71,7 @@ func (in *Input) whyNoRestart(h Host, shown opennebula.HostProtection) []openneb
 	state, name := &in.Snapshot.State, shown.Name
 	_, restarts := opennebula.Restarts(state, in.Service)
 	spec := state.Spec.Service(in.Service)
+	namesake, fitsMachine := state.Spec.MachineOf(h.Name)
 	switch {
 	case spec != nil && spec.Guests.ByHook:
 		return because(opennebula.ReasonRestartDisabled, "keepone leaves the restart of VMs to OpenNebula's host hook", `set restart_by = "keepone" in the cluster document`)
@@ -80,6 +81,9 @@ func (in *Input) whyNoRestart(h Host, shown opennebula.HostProtection) []openneb
 		return becauseNotKVM(name)
 	case h.SharesNameOf != "":
 		return because(opennebula.ReasonUnknownHost, fmt.Sprintf("%s and another host both match the name %s", name, h.SharesNameOf), "set host_name in the cluster document")
+	case fitsMachine && shown.Machine == "":
+		return because(opennebula.ReasonUnknownHost, fmt.Sprintf("the name %s fits %s, but a login there reaches another machine", name, namesake),
+			"add a [[host]] with that host_name, or correct the name's address")
 	case h.Machine.Name == "" && state.Spec.Host(core.NodeName(shown.Machine)) == nil:
 		return because(opennebula.ReasonUnknownHost, name+" is not a host in the cluster document", "add a [[host]] for it, and run `keepone host add root@"+name+"`")
 	case h.Machine.Name == "":

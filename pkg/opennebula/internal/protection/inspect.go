@@ -20,7 +20,9 @@ import (
 )
 
 const (
-	// domainLifetime is how long the domain of a VM is not read again, unless OpenNebula has changed the VM.
+	// The domain of a VM that OpenNebula has not changed is read again after lifetimePerVM for each VM of the cloud, and at least
+	// after domainLifetime. That races a device that is attached with virsh.
+	lifetimePerVM  = time.Second
 	domainLifetime = time.Hour
 	// inspectionTimeout leaves the rest of a reading its time. The next reading continues with the other hosts.
 	inspectionTimeout = 30 * time.Second
@@ -32,21 +34,28 @@ type Hypervisor interface {
 	Dump(ctx context.Context, vms []int) (map[int]string, error)
 	Mounts(ctx context.Context, files []string) (map[string]libvirt.Mount, error)
 	Links(context.Context) (libvirt.Links, error)
+	KernelBoot(context.Context) (string, error)
 }
 
 // Inspector reads from the hosts what OpenNebula does not know: the real devices and files of each VM, and the networks
 // of each host. It takes one inspection at a time.
 type Inspector struct {
 	Reach func(host string) Hypervisor
+	// Expect returns the machine that the cluster document has for a host. It is nil for a cloud that keepone does not run.
+	Expect func(host string) Heartbeat
 
-	domains map[int]Inspection
+	domains    map[int]Inspection
+	identities map[string]identity
+	lifetime   time.Duration // of a domain
 }
 
 // Inspection is what the host of a VM has shown. The zero value means that nothing ties the VM to its host.
 type Inspection struct {
-	Unknown    []oned.Part
-	KeepsLocks bool   // an NFS server would keep the locks of the dead host on its disks
-	Failure    string // why it could not be inspected
+	Unknown []oned.Part
+	// WritesOutside names a part through which it may write outside of Ceph, or is empty.
+	WritesOutside string
+	KeepsLocks    bool   // an NFS server would keep the locks of the dead host on its disks
+	Failure       string // why it could not be inspected
 
 	of string // the configuration that was inspected
 	at time.Time
@@ -56,12 +65,15 @@ type Inspection struct {
 type Inspected struct {
 	VMs   map[int]Inspection
 	Links map[int]libvirt.Links
+
+	identities map[string]identity // by the name of the host
 }
 
 // hostResult is what one host has responded.
 type hostResult struct {
-	domains map[int]Inspection
-	links   *libvirt.Links // nil if they were not read
+	domains  map[int]Inspection
+	links    *libvirt.Links // nil if they were not read
+	identity identity
 }
 
 // Inspect reads each host that is up. It reads their links only if some VM has a network.
@@ -77,6 +89,7 @@ func (i *Inspector) Inspect(ctx context.Context, f Forecast) Inspected {
 		}
 	}
 	hosts := slices.DeleteFunc(slices.Clone(f.Hosts), func(h Host) bool { return !h.HasLibvirt() || (h.Machine.Name != "" && h.Machine.State != power.Up) })
+	i.lifetime = min(time.Duration(len(f.VMs))*lifetimePerVM, domainLifetime)
 	results := make([]hostResult, len(hosts))
 	var next atomic.Int64
 	var workers clock.Group
@@ -89,25 +102,27 @@ func (i *Inspector) Inspect(ctx context.Context, f Forecast) Inspected {
 	}
 	workers.Wait()
 	i.domains = map[int]Inspection{}
+	i.identities = map[string]identity{}
 	links := map[int]libvirt.Links{}
 	for at, result := range results {
+		i.identities[hosts[at].Name] = result.identity
 		maps.Copy(i.domains, result.domains)
 		if result.links != nil {
 			links[hosts[at].ID] = *result.links
 		}
 	}
-	return Inspected{VMs: i.domains, Links: links}
+	return Inspected{VMs: i.domains, Links: links, identities: i.identities}
 }
 
 func (i *Inspector) inspectHost(ctx context.Context, h Host, vms []VM, readsLinks bool) hostResult {
 	hypervisor := i.Reach(h.Name)
-	result := hostResult{domains: map[int]Inspection{}}
+	result := hostResult{domains: map[int]Inspection{}, identity: i.identify(ctx, h.Name, hypervisor)}
 	var due []VM
 	for _, vm := range vms {
 		last := i.domains[vm.ID]
 		// A doubt is read again each time, so that a repair shows at once.
 		isSettled := last.Failure == "" && !last.KeepsLocks && len(unvouched(last.Unknown, vm)) == 0
-		if isSettled && last.of == configurationOf(vm) && clock.Since(ctx, last.at) < domainLifetime {
+		if isSettled && last.of == configurationOf(vm) && clock.Since(ctx, last.at) < i.lifetime {
 			result.domains[vm.ID] = last
 		} else {
 			due = append(due, vm)
@@ -170,7 +185,10 @@ func inspectVMs(ctx context.Context, hypervisor Hypervisor, host oned.Offer, vms
 	mounts, err := hypervisor.Mounts(ctx, files)
 	found := map[int]Inspection{}
 	for vm, domain := range domains {
-		one := Inspection{Unknown: domain.Unknown}
+		one := Inspection{Unknown: domain.Unknown, WritesOutside: domain.WritesOutside}
+		if slices.Contains(domain.Files, domain.Variables) { // they are not known to be on its host alone
+			one.WritesOutside = cmp.Or(one.WritesOutside, "nvram")
+		}
 		for _, file := range domain.Files {
 			one.addFile(file, mounts[file])
 		}
@@ -201,7 +219,7 @@ func (i *Inspection) addFile(file string, mount libvirt.Mount) {
 func (i Inspection) reasons(vm VM) (obstacles, doubts []opennebula.Reason) {
 	const maxNamed = 3
 	if i.KeepsLocks && !vm.Details.Needs.Vouches("nfs") {
-		obstacles = because(opennebula.ReasonNFSLocks, "its disks are on NFS version 3, whose server keeps the locks of a dead host", "mount the datastore with local_lock=all")
+		obstacles = because(opennebula.ReasonNFSLocks, "its disks are on NFS version 3, whose server keeps the locks of a dead host", "mount the datastore with NFS version 4 on all hosts")
 	}
 	if i.Failure != "" {
 		return obstacles, because(opennebula.ReasonNotInspected, i.Failure, "if that lasts, check libvirt on the host and the front-end's login there")

@@ -19,6 +19,8 @@ type fakeHypervisor struct {
 	mount         string // the type and the options
 	err, linksErr error
 	dumps         int
+	kernel        string
+	onLogin       func() // for the boot ID
 }
 
 func (h *fakeHypervisor) Dump(_ context.Context, vms []int) (map[int]string, error) {
@@ -41,6 +43,13 @@ func (h *fakeHypervisor) Mounts(_ context.Context, files []string) (map[string]l
 
 func (h *fakeHypervisor) Links(context.Context) (libvirt.Links, error) {
 	return libvirt.Links{All: []string{"lo"}}, h.linksErr
+}
+
+func (h *fakeHypervisor) KernelBoot(context.Context) (string, error) {
+	if h.onLogin != nil {
+		h.onLogin()
+	}
+	return h.kernel, h.err
 }
 
 func (h *fakeHypervisor) inspector() *Inspector {

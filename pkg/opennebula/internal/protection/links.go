@@ -1,6 +1,7 @@
 package protection
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 // missingLinksTable contains a row for each front-end with a host that lacks a network. The restart reads it, also on the next
@@ -17,8 +19,11 @@ var missingLinksTable = table.Table[MissingLinks]{Name: "missing-links"}
 // MissingLinks contains the interfaces that VMs use elsewhere and that a host lacks, by the ID of that host.
 type MissingLinks map[int][]string
 
-// maxMissingLinks keeps the row of 115 hosts within the size limit of a table.
-const maxMissingLinks = 14
+// maxMissingLinks keeps the row below 150 KiB, because the name of an interface has at most 15 bytes.
+const maxMissingLinks = 8000
+
+// linksPerHost returns how many missing links are stored for one host.
+func linksPerHost(f Forecast) int { return maxMissingLinks / len(f.Hosts) }
 
 // MissingLinksOf returns what the last inspection of each host has found.
 func MissingLinksOf(state *core.State, service core.ServiceName) MissingLinks {
@@ -49,7 +54,7 @@ func (m MissingLinks) Update(f Forecast, links map[int]libvirt.Links) MissingLin
 			})
 		}
 		if len(lacks) > 0 {
-			next[h.ID] = lacks[:min(len(lacks), maxMissingLinks)]
+			next[h.ID] = lacks[:min(len(lacks), linksPerHost(f))]
 		}
 	}
 	return next
@@ -72,12 +77,35 @@ func hasLinkOf(links libvirt.Links, nic oned.NIC) bool {
 	return slices.Contains(links.All, nic.Device) || slices.Contains(links.Connected, nic.Link())
 }
 
-// Store returns the command that stores the missing links, or nil if they are unchanged.
-func (m MissingLinks) Store(state *core.State, service core.ServiceName) (core.Command, error) {
-	if state.Level < core.LevelPatience || maps.EqualFunc(m, MissingLinksOf(state, service), slices.Equal) {
+// storeMissingLinks returns the command that stores the missing links, or nil if they are unchanged.
+func (in Inspected) storeMissingLinks(state *core.State, service core.ServiceName, f Forecast) (core.Command, error) {
+	last := MissingLinksOf(state, service)
+	next := last.Update(f, in.Links)
+	if maps.EqualFunc(next, last, slices.Equal) {
 		return nil, nil
 	}
-	put, err := missingLinksTable.Put(state, string(service), m)
-	put.Service = service
-	return put, err
+	return put(missingLinksTable, state, service, next)
+}
+
+// doubtsAboutPlacement returns a reason if a host lacks an interface of the VM that the stored links have no room for. The
+// restart may then choose that host.
+func (in *Input) doubtsAboutPlacement(vm VM) []opennebula.Reason {
+	if vm.Details.Needs.Vouches("network") {
+		return nil
+	}
+	own := in.Inspected.Links[vm.HostID]
+	for _, h := range in.Forecast.Hosts {
+		stored := in.missingLinks[h.ID]
+		has, isRead := in.Inspected.Links[h.ID]
+		if !isRead || len(stored) < linksPerHost(in.Forecast) {
+			continue
+		}
+		for _, nic := range vm.Details.Needs.NICs {
+			if hasLinkOf(own, nic) && !slices.Contains(has.All, nic.Link()) && !slices.Contains(stored, nic.Link()) {
+				text := fmt.Sprintf("it may be sent to %s, which lacks %s and more interfaces than keepone can remember", h.Name, nic.Link())
+				return because(opennebula.ReasonNetwork, text, "configure that interface there")
+			}
+		}
+	}
+	return nil
 }

@@ -4,13 +4,16 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -26,6 +29,8 @@ type Config struct {
 	Cluster Cluster
 	// Read reads a front-end on this node, and returns the result of Assess.
 	Read func(context.Context, core.ServiceName) (opennebula.ProtectionReport, error)
+	// ListVMs returns the short form of the VMs of a front-end on this node.
+	ListVMs func(context.Context, core.ServiceName) ([]oned.VM, error)
 	// HasPlan reports whether a roll or a power plan is under way.
 	HasPlan func(*core.State) bool
 	Log     *slog.Logger
@@ -38,6 +43,8 @@ type Monitor struct {
 
 	mu       sync.Mutex
 	readings map[core.ServiceName]reading
+
+	listedAt map[core.ServiceName]time.Time // of the last search for VMs that have started. Only Run uses it
 }
 
 // reading is the newest result for a front-end. The zero value is due immediately.
@@ -64,13 +71,17 @@ const (
 	minRest    = 2 * time.Second
 	// A caller that watches gets a new reading after watchFactor rests, so it costs at most 1% of the time.
 	watchFactor = 10
+	// The search for VMs that have started is repeated after searchFactor rests, and at least minSearchPause. A new VM does not
+	// start elsewhere after a storage fence until a reading has inspected it.
+	searchFactor   = 3
+	minSearchPause = 10 * time.Second
 	// commitTimeout covers an election.
 	commitTimeout = 10 * time.Second
 )
 
 // NewMonitor returns a Monitor without readings.
 func NewMonitor(c Config) *Monitor {
-	m := &Monitor{Config: c, turn: make(chan struct{}, 1), readings: map[core.ServiceName]reading{}}
+	m := &Monitor{Config: c, turn: make(chan struct{}, 1), readings: map[core.ServiceName]reading{}, listedAt: map[core.ServiceName]time.Time{}}
 	m.turn <- struct{}{}
 	return m
 }
@@ -132,7 +143,31 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
 	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service)
-	return isOutdated && age >= last.rest && !opennebula.IsRestarting(state, service, m.Cluster.Now())
+	if age < last.rest || opennebula.IsRestarting(state, service, m.Cluster.Now()) {
+		return false
+	}
+	return isOutdated || m.searchStartedVMs(ctx, service, last)
+}
+
+// searchStartedVMs reports whether a VM runs that did not at the last reading. It queries OpenNebula only if a search is due.
+func (m *Monitor) searchStartedVMs(ctx context.Context, service core.ServiceName, last reading) bool {
+	pause := max(searchFactor*last.rest, minSearchPause)
+	isDue := clock.Since(ctx, last.ended) >= pause && clock.Since(ctx, m.listedAt[service]) >= pause
+	if !isDue || last.report.Summary.Unknown != "" {
+		return false
+	}
+	m.listedAt[service] = clock.Now(ctx)
+	ctx, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
+	defer cancel()
+	vms, _ := m.ListVMs(ctx, service) // the next regular reading reports a failure
+	states := map[int]string{}
+	for _, vm := range last.report.VMs {
+		states[vm.ID] = vm.State
+	}
+	return slices.ContainsFunc(vms, func(vm oned.VM) bool {
+		state := vmstate.OfListed(vm)
+		return state.Phase == vmstate.Running && states[vm.ID] != state.Name
+	})
 }
 
 func (m *Monitor) last(service core.ServiceName) reading {

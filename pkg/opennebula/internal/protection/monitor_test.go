@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
@@ -31,6 +32,7 @@ type fixture struct {
 	failure  error
 	hasPlan  bool
 	readings int
+	listed   []oned.VM
 }
 
 // longEnough is the time after which a change has been reported.
@@ -58,7 +60,7 @@ func inFixture(t *testing.T, test func(*fixture)) {
 // start replaces the Monitor by one without memory, as a failover does.
 func (f *fixture) start() {
 	f.stop()
-	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
+	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, ListVMs: f.listVMs, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { f.monitor.Run(ctx) })
@@ -99,6 +101,12 @@ func (f *fixture) read(context.Context, core.ServiceName) (opennebula.Protection
 	defer f.mu.Unlock()
 	f.readings++
 	return opennebula.ProtectionReport{VMs: slices.Clone(f.vms), Hosts: f.hosts}, f.failure
+}
+
+func (f *fixture) listVMs(context.Context, core.ServiceName) ([]oned.VM, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.listed, nil
 }
 
 // change makes a change, and lets time pass. It returns the number of readings in that time.
@@ -337,6 +345,24 @@ func TestWatcherCausesFewReadingsAndNoneWhileVMsRestart(t *testing.T) {
 		})
 		if readings, last := watchFor(opennebula.SlowStart / 2); readings != 0 || len(last.VMs) != 1 {
 			f.t.Errorf("%d readings while VMs restart, and the last one is %+v", readings, last)
+		}
+	})
+}
+
+func TestVMThatHasStartedIsReadSoon(t *testing.T) {
+	inFixture(t, func(f *fixture) {
+		f.change(time.Hour, func() {})
+		for f.change(time.Second, func() {}) == 0 { // until just after a regular reading
+		}
+		started := func() {
+			f.listed = []oned.VM{{ID: 1, State: oned.StateActive, LCM: oned.LCMRunning}}
+			f.vms = append(f.vms, opennebula.VMProtection{ID: 1, State: "RUNNING"})
+		}
+		if readings := f.change(minSearchPause+tick, started); readings != 1 {
+			t.Errorf("%d readings after the start", readings)
+		}
+		if readings := f.change(2*time.Minute, func() {}); readings != 0 {
+			t.Errorf("%d readings without a start", readings)
 		}
 	})
 }

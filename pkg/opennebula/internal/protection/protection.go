@@ -5,6 +5,8 @@
 //	host.go        what the loss of one host would mean; does no I/O
 //	inspect.go     reads the devices of VMs and the networks of hosts
 //	links.go       which networks each host lacks; does no I/O
+//	identity.go    checks that a host is the machine that its name suggests
+//	store.go       the commands that store an inspection for the restart; does no I/O
 //	notice.go      decides when VMs are reported; does no I/O
 //	monitor.go     reads OpenNebula regularly and on request, and commits the events
 package protection
@@ -67,7 +69,9 @@ type Input struct {
 	// Unmanaged replaces Service, Snapshot, Features and Ceph for a cloud that keepone does not run.
 	Unmanaged *Unmanaged
 
-	crashed []int // the VMs that can't start after a crash. Assess sets it
+	// Assess sets these.
+	crashed      []int // the VMs that can't start after a crash
+	missingLinks MissingLinks
 }
 
 // Unmanaged is what is known about a cloud without keepone. Its hosts are assumed to have a BMC and a storage fence.
@@ -88,6 +92,7 @@ func Assess(in Input) (opennebula.ProtectionReport, error) {
 	for _, wait := range opennebula.CrashedOf(&in.Snapshot.State, in.Service).Waits {
 		in.crashed = append(in.crashed, wait.VMs...)
 	}
+	in.missingLinks = MissingLinksOf(&in.Snapshot.State, in.Service)
 	hosts := map[int]*hostLoss{}
 	for _, h := range in.Forecast.Hosts {
 		loss, err := in.assessHost(h, obstacles[h.Machine.Name])
@@ -163,7 +168,7 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	if !hasKind(doubts, opennebula.ReasonNotInspected) {
 		doubts = append(doubts, in.doubtsAboutTargets(vm)...)
 	}
-	doubts = append(doubts, in.doubtsAboutFrontEnd()...)
+	doubts = slices.Concat(doubts, in.doubtsAboutPlacement(vm), in.doubtsAboutFrontEnd())
 	ofOutcome := in.reasonsOf(vm.IfPoweredOff)
 	if failure := in.CopyFailures[vm.ID]; failure != "" {
 		uncopied := because(opennebula.ReasonNotCopied, "keepone can't copy its UEFI variables or its kernel: "+failure,

@@ -10,13 +10,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Machines is what the cluster knows about nodes and hosts.
 type Machines struct {
-	Spec  core.Spec
-	Level int // of the cluster's features
+	Spec    core.Spec
+	Level   int // of the cluster's features
+	Foreign opennebula.Foreign
 	// BMC returns why the BMC of a node or host can't be used; empty: it can. tried is false if no node
 	// has tried it yet.
 	BMC func(core.NodeName) (problem string, tried bool)
@@ -146,6 +148,9 @@ func checkHosts(hosts []oned.Host, m Machines) []op.Check {
 		switch first, twice := known[name]; {
 		case !ok:
 			check.Text = unknownHost(host.Name)
+		case m.Foreign[host.Name] == name:
+			check.Text = fmt.Sprintf("its name fits %s, but a login there reaches another machine, so it can't be fenced. "+
+				"Add a [[host]] with host_name = %q and its BMC, or correct the name's address", name, host.Name)
 		case twice:
 			check.Text = fmt.Sprintf("OpenNebula's hosts %s and %s are both %s in the cluster document. Correct host_name there", first, host.Name, name)
 		default:

@@ -13,7 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
@@ -62,7 +61,7 @@ func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, f
 
 func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
 	p := &protectionServer{Server: s, surveyCeph: surveyCeph, inspectors: map[core.ServiceName]*protection.Inspector{}}
-	p.monitor = protection.NewMonitor(protection.Config{Node: s.Node, Cluster: s.Cluster, Read: p.read, HasPlan: hasPlan, Log: s.Log})
+	p.monitor = protection.NewMonitor(protection.Config{Node: s.Node, Cluster: s.Cluster, Read: p.read, ListVMs: p.listVMs, HasPlan: hasPlan, Log: s.Log})
 	return p
 }
 
@@ -160,6 +159,14 @@ func (p *protectionServer) reportHere(ctx context.Context, request opennebula.Pr
 	return found, err
 }
 
+func (p *protectionServer) listVMs(ctx context.Context, service core.ServiceName) ([]oned.VM, error) {
+	cloud, err := p.Cloud(service)
+	if err != nil {
+		return nil, err
+	}
+	return cloud.VMs(ctx)
+}
+
 // read takes one reading of a front-end on this node.
 func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (opennebula.ProtectionReport, error) {
 	var none opennebula.ProtectionReport
@@ -196,29 +203,34 @@ func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (
 	return protection.Assess(in)
 }
 
-// inspectHosts adds what the hosts show. It repeats the forecast if their networks have changed.
+// inspectHosts adds what the hosts show, and stores it for the restart. It repeats the forecast if that has changed.
 func (p *protectionServer) inspectHosts(ctx context.Context, restarter *restart.Restarter, in *protection.Input) error {
 	service := in.Service
 	if p.inspectors[service] == nil {
-		reach := func(host string) protection.Hypervisor {
-			return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) { return p.Login(ctx, service, host, script) })}
-		}
-		p.inspectors[service] = &protection.Inspector{Reach: reach}
+		reach := func(host string) protection.Hypervisor { return p.LibvirtOverSSH(service, host) }
+		p.inspectors[service] = &protection.Inspector{Reach: reach, Expect: p.heartbeatOf}
 	}
 	in.Inspected = p.inspectors[service].Inspect(ctx, in.Forecast)
 	state := &in.Snapshot.State
-	command, err := protection.MissingLinksOf(state, service).Update(in.Forecast, in.Inspected.Links).Store(state, service)
-	if command == nil || err != nil {
+	commands, err := in.Inspected.Commands(state, service, in.Forecast)
+	if len(commands) == 0 || err != nil {
 		return err
 	}
-	if err := p.Commit(ctx, command); err != nil {
-		return fmt.Errorf("store the networks of the hosts: %w", err)
-	}
-	if *state, err = core.Apply(*state, core.Entry{Command: command}); err != nil { // this node may not have applied it yet
-		return err
+	for _, command := range commands {
+		if err := p.Commit(ctx, command); err != nil {
+			return fmt.Errorf("store the inspection of the hosts: %w", err)
+		}
+		if *state, err = core.Apply(*state, core.Entry{Command: command}); err != nil { // this node may not have applied it yet
+			return err
+		}
 	}
 	in.Forecast, err = restarter.ForecastAll(ctx, state, in.Snapshot.Facts.View)
 	return err
+}
+
+func (p *protectionServer) heartbeatOf(host string) protection.Heartbeat {
+	state := p.Cluster.State()
+	return protection.HeartbeatOf(&state.Spec, p.OwnView(state), host)
 }
 
 // cephSurvey returns Ceph's layout, or the last one that is known. Without any, Ceph counts as running elsewhere, as

@@ -3,7 +3,6 @@ package vmpower
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -159,10 +158,11 @@ func (p restartParts) EndAndCountLogins(ctx context.Context, host string) (int, 
 }
 
 func (p restartParts) Writers(ctx context.Context, host string) (libvirt.Writers, error) {
-	if p.server.Fences.Remote == nil {
-		return libvirt.Writers{}, errors.ErrUnsupported
-	}
 	return p.server.Fences.Remote(p.service, host).Writers(ctx)
+}
+
+func (p restartParts) Kill(ctx context.Context, host string, listed libvirt.Writers) error {
+	return p.server.Fences.Remote(p.service, host).Kill(ctx, listed)
 }
 
 func (p restartParts) StopIncoming(ctx context.Context, host string, vm int) error {

@@ -112,9 +112,9 @@ func (r *startRound) isProvenOff(ctx context.Context, host string) bool {
 
 // nodeOf returns the node that a host of OpenNebula is, or "" for a standalone host.
 func (r *startRound) nodeOf(host string) core.NodeName {
-	spec := r.server.Cluster.State().Spec
-	machine, _ := spec.MachineOf(host)
-	if spec.Node(machine) == nil {
+	state := r.server.Cluster.State()
+	machine, _ := opennebula.MachineOf(&state, host)
+	if state.Spec.Node(machine) == nil {
 		return ""
 	}
 	return machine

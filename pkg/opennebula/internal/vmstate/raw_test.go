@@ -22,7 +22,7 @@ func TestRawSectionOfVMOrHost(t *testing.T) {
 			d := oned.Details{Raw: of.vm, Needs: oned.Needs{Images: []string{"one/one-4"}}, Placements: []oned.Placement{{Driver: "shared"}}}
 			host := oned.Offer{Raw: of.host}
 			obstacle, _ := ClassifyObstacle(d, host, Storage{Shared: map[int]bool{0: true}})
-			if onlyCeph := WritesOnlyToCeph(d, host); obstacle != want.obstacle || onlyCeph != want.onlyCeph {
+			if onlyCeph := UncutWrites(4, d, host, opennebula.Writes{OnlyCeph: []int{4}}) == ""; obstacle != want.obstacle || onlyCeph != want.onlyCeph {
 				t.Errorf("%+v: obstacle %q, writes only to Ceph: %t; want %+v", of, obstacle, onlyCeph, want)
 			}
 		}

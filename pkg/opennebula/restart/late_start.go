@@ -1,0 +1,209 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+)
+
+// This file watches the hosts that VMs have left after a failed start. libvirt may still execute a start whose client has exited,
+// and until then neither its list nor any process shows that start (I3).
+
+// departures has a row for each front-end with such VMs, so that the next holder continues the watch.
+var departures = table.Table[[]departure]{Name: "departed-vms"}
+
+// departure is a VM that has left a host that is up, or is about to.
+type departure struct {
+	VM     int
+	HostID int
+	Host   string
+	Node   core.NodeName `json:",omitempty"` // if the host is a node
+	Placed time.Time     // the start of its last placement there
+	At     core.Time
+}
+
+const (
+	// A host is polled every lateStartPoll for closeWatch after a departure, and then every lateStartRest until lateStartWatch.
+	lateStartPoll  = 2 * time.Second
+	closeWatch     = 10 * time.Minute
+	lateStartRest  = 10 * time.Second
+	lateStartWatch = 24 * time.Hour
+)
+
+func (d departure) isSame(other departure) bool {
+	return d.VM == other.VM && d.HostID == other.HostID && d.Placed.Equal(other.Placed)
+}
+
+// laterPlacements returns the placements that the VM has got since its departure.
+func (d departure) laterPlacements(details oned.Details) []oned.Placement {
+	return slices.DeleteFunc(slices.Clone(details.Placements), func(p oned.Placement) bool { return !p.Start.After(d.Placed) })
+}
+
+// departuresOf returns the stored departures that are still watched. After a rollback or a restore, OpenNebula's history can't
+// tell a late start from the VM's only copy.
+func (r *Restarter) departuresOf(state *core.State) []departure {
+	row, _ := departures.Get(state, string(r.Service))
+	return slices.DeleteFunc(row.Value, func(d departure) bool {
+		return r.Cluster.Now().Sub(d.At) > lateStartWatch || d.At < state.Services[r.Service].TurnedBack.At
+	})
+}
+
+// storeDepartures stores the VMs that a plan moves away from a host that is up. It comes before their commands.
+func (r *Restarter) storeDepartures(ctx context.Context, s *inventory, p plan) error {
+	var leaving []departure
+	for _, vm := range s.inOrder(p) {
+		last := s.Details[vm].Last()
+		if own := s.hostFor(vm, last.HostID); p[vm].command == vmstate.Migrate && !own.isOff() {
+			leaving = append(leaving, departure{VM: vm, HostID: own.ID, Host: own.Name, Node: routeTo(own, false).node, Placed: last.Start, At: s.at})
+		}
+	}
+	if len(leaving) == 0 {
+		return nil
+	}
+	return r.changeDepartures(ctx, nil, func(all []departure) []departure {
+		for _, d := range leaving {
+			if !slices.ContainsFunc(all, d.isSame) {
+				all = slices.DeleteFunc(all, func(earlier departure) bool { return earlier.VM == d.VM && earlier.HostID == d.HostID })
+				all = append(all, d)
+			}
+		}
+		return all
+	})
+}
+
+// changeDepartures commits a change of the row, with an event unless facts is nil.
+func (r *Restarter) changeDepartures(ctx context.Context, facts *core.EventFacts, change func([]departure) []departure) error {
+	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	key := string(r.Service)
+	_, err := table.Commit(ctx, r.Cluster, func(state *core.State) (core.Command, error) {
+		if state.Level < core.LevelPatience { // there is no room for another table
+			return nil, nil
+		}
+		all := change(r.departuresOf(state))
+		command, err := departures.Put(state, key, all)
+		stored, hasRow := state.Rows(departures.Name)[key]
+		switch {
+		case err != nil:
+			return nil, err
+		case facts != nil:
+			command.EventKind = core.EventCrash
+			command.Reason = facts.Summary
+			command.Facts = facts
+		case len(all) == 0 && hasRow:
+			return departures.Remove(state, key), nil
+		case len(all) == 0, command.Value == stored.Value:
+			return nil, nil
+		}
+		command.Service = r.Service
+		return command, nil
+	})
+	if err != nil {
+		return fmt.Errorf("store the VMs that leave a host: %w", err)
+	}
+	return nil
+}
+
+// watchLateStarts polls the hosts of the departures until ctx is canceled.
+func (r *Restarter) watchLateStarts(ctx context.Context) {
+	for {
+		state, changed := r.Cluster.Watch()
+		if len(state.Rows(departures.Name)[string(r.Service)].Value) == 0 {
+			if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+				return
+			}
+			continue
+		}
+		if clock.Pause(ctx, r.pollDepartedHosts(ctx, &state)) != nil {
+			return
+		}
+	}
+}
+
+// pollDepartedHosts queries each host once, and returns the pause until the next round.
+func (r *Restarter) pollDepartedHosts(ctx context.Context, state *core.State) time.Duration {
+	all := r.departuresOf(state)
+	if len(all) == 0 {
+		_ = r.changeDepartures(ctx, nil, slices.Clone) // removes the row. The next round tries again
+		return lateStartPoll
+	}
+	pause := lateStartRest
+	var routes []route
+	for _, d := range all {
+		if r.Cluster.Now().Sub(d.At) < closeWatch {
+			pause = lateStartPoll
+		}
+		if !slices.Contains(routes, d.route()) {
+			routes = append(routes, d.route())
+		}
+	}
+	var polls clock.Group
+	for _, by := range routes {
+		polls.Go(ctx, func(ctx context.Context) {
+			running := askHypervisor(ctx, r.Machines, by).domains
+			for _, d := range all {
+				if d.route() != by || !running.Has(d.VM) {
+					continue
+				}
+				if err := r.destroyLateCopy(ctx, d); err != nil && ctx.Err() == nil {
+					r.Log.Warn("can't check a VM on a host that it has left", "service", string(r.Service), "vm", d.VM, "host", d.Host, "err", err)
+				}
+			}
+		})
+	}
+	polls.Wait()
+	return pause
+}
+
+func (d departure) route() route {
+	if d.Node != "" {
+		return route{node: d.Node}
+	}
+	return route{host: d.Host}
+}
+
+// destroyLateCopy destroys the VM's copy on the host that it has left, unless OpenNebula has sent the VM there again.
+func (r *Restarter) destroyLateCopy(ctx context.Context, d departure) error {
+	ctx, cancel := clock.WithTimeout(ctx, passTimeout)
+	defer cancel()
+	writers, err := r.listWriters(ctx, d.Host) // before the details, so that they explain each listed copy that is wanted
+	if err != nil {
+		return err
+	}
+	details, err := r.Cloud.Details(ctx, d.VM)
+	if err != nil {
+		return err
+	}
+	later := d.laterPlacements(details)
+	if slices.ContainsFunc(later, func(p oned.Placement) bool { return p.HostID == d.HostID }) {
+		return r.changeDepartures(ctx, nil, func(all []departure) []departure { return slices.DeleteFunc(all, d.isSame) })
+	}
+	copies := slices.DeleteFunc(writers.Copies, func(c libvirt.Copy) bool { return c.VM != d.VM })
+	state, _ := r.Cluster.Watch()
+	isWatched := r.mayAct(&state) && slices.ContainsFunc(r.departuresOf(&state), d.isSame)
+	if len(later) == 0 || len(copies) == 0 || !isWatched {
+		return nil
+	}
+	r.Log.Warn("destroying a VM on a host that it has left", "service", string(r.Service), "vm", d.VM, "host", d.Host)
+	if err := r.Machines.Kill(ctx, d.Host, libvirt.Writers{Boot: writers.Boot, Uptime: writers.Uptime, Copies: copies}); err != nil {
+		return err
+	}
+	if running := askHypervisor(ctx, r.Machines, d.route()).domains; running.Has(d.VM) {
+		return fmt.Errorf("the second copy still runs. Run `virsh destroy one-%d` there", d.VM)
+	}
+	facts := event.VMsCrashed.Facts()
+	headline := fmt.Sprintf("VM %d started on %s after it had moved to %s, and keepone has destroyed that second copy", d.VM, d.Host, details.Last().Host)
+	facts.Summary = core.Truncate(terminal.Printable(headline), core.MaxText/2)
+	facts.Detail = "check the file systems of the VM, because both copies may have written to them"
+	return r.changeDepartures(ctx, facts, slices.Clone)
+}
