@@ -182,9 +182,11 @@ func (d *decider) updateFences() {
 	}
 }
 
-// attemptIsDue reports whether the next attempt should start: the current one has failed or timed out, or its
-// executor is lost.
-func (d *decider) attemptIsDue(f Fence) bool {
+// attemptIsDue reports whether the next attempt should start.
+func (d *decider) attemptIsDue(f Fence) bool { return d.attemptHasEnded(f) && !d.awaitsImpact(f) }
+
+// attemptHasEnded reports whether the current attempt has failed some time ago or has timed out, or its executor is lost.
+func (d *decider) attemptHasEnded(f Fence) bool {
 	executor := d.v.Nodes[f.Executor]
 	executorLost := f.Executor != d.v.Self && (executor.Live != LiveOnline || !executor.Daemon)
 	// A power-off that took long to begin extends an attempt by two thirds. After twice the timeout, its result is lost.

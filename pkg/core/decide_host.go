@@ -21,6 +21,8 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 	switch {
 	case sign != "" && !goingDown:
 		return refuseHostFence(r, sign+", so the node runs. Only OpenNebula's monitoring of it has failed: `onehost show` shows the error")
+	case ordered && !off && d.isWithheldForWorkingVMs(f):
+		return refuseHostFence(r, d.verdict(d.powerOffFor(f)).Reason)
 	case ordered && d.s.powerOffStarted(f): // too late to stop it
 	case d.s.Maintenance.On:
 		return refuseHostFence(r, "maintenance mode has begun")
@@ -34,6 +36,12 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 		return refuseHostFence(r, d.requestThrottled(r))
 	}
 	return d.answerFence(r)
+}
+
+// isWithheldForWorkingVMs reports whether the current attempt of a fence only reads the BMC, and the machine's VMs work again.
+func (d *decider) isWithheldForWorkingVMs(f Fence) bool {
+	onlyReads := f.Open() && !f.MayPowerOff && !d.s.isGoingDown(f, d.now)
+	return onlyReads && d.verdict(d.powerOffFor(f)).Rule == RuleVMsWork
 }
 
 func refuseHostFence(r Request, why string) (RequestState, string) {

@@ -109,9 +109,9 @@ func TestNextAttemptOnAStandaloneHost(t *testing.T) {
 	failed := together(fenceIs(FenceFailed), elapse(10*time.Second))
 	checkValues(t, func(x *situation) string { return x.proposed((*decider).updateFences) }, variants[string]{
 		"in progress":                  expect(""),
-		"failed":                       expect("AssignFence", failed),
+		"failed":                       expect("AssignFence", failed, cephReportsOn("kvm7", Impact{})),
 		"all attempts have failed":     expect("", failed, inAttempt(maxNodeFenceAttempts)),
-		"the last attempt is too late": expect("AssignFence", inAttempt(maxNodeFenceAttempts), elapse(2*slowBMCAttempt+time.Second)),
+		"the last attempt is too late": expect("AssignFence", inAttempt(maxNodeFenceAttempts), elapse(2*slowBMCAttempt+time.Second), cephReportsOn("kvm7", Impact{})),
 		"its BMC may be slow":          expect("", inAttempt(maxNodeFenceAttempts), elapse(slowBMCAttempt)),
 		"removed":                      expect("CloseFence", hostRemoved),
 	}, commit(hostFenceKVM7), orderedForRequest)

@@ -7,8 +7,12 @@ import (
 	"time"
 )
 
-// impactValid is how long the leader acts on a response of Ceph about a silent holder. It races the next query.
-const impactValid = 30 * time.Second
+const (
+	// impactValid is how long the leader acts on a response of Ceph about a silent holder. It races the next query.
+	impactValid = 30 * time.Second
+	// retryImpactValid replaces it for the next attempt of a front-end's fence, which is not withdrawn once it has begun.
+	retryImpactValid = 12 * time.Second
+)
 
 // FenceVerdict returns the gate's verdict on a power-off for an open fence.
 func FenceVerdict(s *State, v View, now Time, f Fence) Verdict {
@@ -20,8 +24,32 @@ func FenceVerdict(s *State, v View, now Time, f Fence) Verdict {
 func NeedsImpact(s *State, v View, now Time, f Fence) bool {
 	d := &decider{s: *s, v: v, now: max(now, s.Now)}
 	i := d.powerOffFor(f)
+	if i.Kind == PowerOffForVMs {
+		needsNextAttempt := f.State == FenceFailed || !f.MayPowerOff || d.attemptHasEnded(f)
+		return needsNextAttempt && d.awaitsImpact(f)
+	}
 	i.Impact = nil
 	return i.Kind == PowerOffForFailover && d.verdict(i).Rule == RuleUnchecked
+}
+
+// awaitsImpact reports whether the next attempt of a front-end's fence has to wait for a response of Ceph. Without one it could
+// only read the BMC.
+func (d *decider) awaitsImpact(f Fence) bool {
+	i := d.powerOffFor(f)
+	return i.Kind == PowerOffForVMs && d.verdict(i).Rule == RuleUnchecked
+}
+
+// recentImpact returns Ceph's newest response to the leader about a silent machine, or nil if it is older than maxAge.
+func (d *decider) recentImpact(machine NodeName, maxAge time.Duration) *Impact {
+	signs := d.v.Nodes[machine].SignsOfLife
+	impact, at := signs.Impact, signs.ImpactAt
+	if host, isStandalone := d.v.Hosts[machine]; isStandalone {
+		impact, at = host.Impact, host.ImpactAt
+	}
+	if d.now.Sub(at) > maxAge {
+		return nil
+	}
+	return impact
 }
 
 // powerOffFor returns the power-off of a fence as a question to the gate.
@@ -32,7 +60,13 @@ func (d *decider) powerOffFor(f Fence) Intervention {
 		i.Kind = PowerOffByOperator
 	case d.s.isOnlyForFrontEnd(f):
 		at := slices.IndexFunc(d.s.Requests, func(r Request) bool { return r.ID == f.Request })
-		return d.s.Requests[at].powerOff()
+		i = d.s.Requests[at].powerOff()
+		// I10: the front-end's check covers only the first attempt, because the VMs may work again by now.
+		impact := d.recentImpact(f.Node, retryImpactValid)
+		onlyReads := f.BootID.isStandaloneHost() && !f.MayPowerOff // for good, see updateHostFence
+		if f.Attempt > 0 && (impact != nil || !onlyReads) {
+			i.Impact = impact
+		}
 	case f.WholeNode:
 		i.Kind = PowerOffByPacemaker
 	case d.needsPowerOff(d.attemptTargets(f)):
@@ -40,9 +74,7 @@ func (d *decider) powerOffFor(f Fence) Intervention {
 	default:
 		i.Kind = PowerOffForFailover
 		i.NoGain = !d.anyGainsFromPowerOff(f)
-		if signs := d.v.Nodes[f.Node].SignsOfLife; d.now.Sub(signs.ImpactAt) <= impactValid {
-			i.Impact = signs.Impact
-		}
+		i.Impact = d.recentImpact(f.Node, impactValid)
 	}
 	return i
 }

@@ -120,7 +120,7 @@ func TestFenceEndsWithItsRequest(t *testing.T) {
 		s = apply(t, s, EndAttempt{Fence: s.Fences[0].ID, Attempt: s.Fences[0].Attempt, Note: "bmc: dead"})
 		s = decideAndApply(t, s, v)
 		s.Now = s.Now.Add(time.Minute)
-		s = decideAndApply(t, s, v)
+		s = decideAndApply(t, s, withImpact(v, "c", Impact{}, s.Now))
 	}
 	if r := newestRequest(s); r.State != RequestFailed || s.Fences[0].Open() {
 		t.Errorf("the request is %s, its fence is %s", r.State, s.Fences[0].State)
@@ -259,7 +259,7 @@ func TestOutsideHost(t *testing.T) {
 	}
 	s = apply(t, s, EndAttempt{Fence: f.ID, Attempt: 1, Note: "bmc: dead"})
 	s = apply(t, s, AddEvent{EventKind: EventVolume, Reason: "a second later"}, AddEvent{EventKind: EventVolume, Reason: "and another"})
-	s = decideAndApply(t, s, v)
+	s = decideAndApply(t, s, withImpact(v, "kvm7", Impact{}, s.Now))
 	if f = s.Fences[0]; f.Attempt != 2 || f.Executor == "a" {
 		t.Fatalf("after a failure: %+v", f)
 	}
@@ -275,7 +275,7 @@ func TestOutsideHost(t *testing.T) {
 	for range maxNodeFenceAttempts {
 		s = apply(t, s, EndAttempt{Fence: f.ID, Attempt: s.Fences[0].Attempt, Note: "bmc: dead"})
 		s.Now = s.Now.Add(time.Minute)
-		if s = decideAndApply(t, s, v); newestRequest(s).State != RequestOpen {
+		if s = decideAndApply(t, s, withImpact(v, "kvm7", Impact{}, s.Now)); newestRequest(s).State != RequestOpen {
 			break
 		}
 	}

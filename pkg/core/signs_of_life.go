@@ -14,7 +14,7 @@ type SignsOfLife struct {
 	Corosync bool          // corosync counts the node as a member
 	// Deprecated: CephWaits is neither set nor read.
 	CephWaits bool `json:",omitempty"`
-	// Impact is Ceph's newest response about a holder for which NeedsImpact is true, and ImpactAt its time.
+	// Impact is Ceph's newest response about a node for which NeedsImpact is true, and ImpactAt its time.
 	Impact   *Impact `json:",omitempty"`
 	ImpactAt Time    `json:",omitempty"`
 }

@@ -118,6 +118,9 @@ type HostView struct {
 	ShuttingDown bool `json:",omitempty"`
 	// HasCrash means that one of its VMs is down after a crash, according to its last heartbeat.
 	HasCrash bool `json:",omitempty"`
+	// Impact and ImpactAt are as in SignsOfLife.
+	Impact   *Impact `json:",omitempty"`
+	ImpactAt Time    `json:",omitempty"`
 }
 
 // Liveness is the state of a node as its heartbeats show it.

@@ -105,10 +105,10 @@ func (l *Leader) readSigns(ctx context.Context, state core.State, name core.Node
 	_ = clock.Pause(ctx, signsEvery)
 }
 
-// impactEvery is the pause between two queries of a holder's impact, each of which reads the locks of all disks.
+// impactEvery is the pause between two queries of a machine's impact, each of which reads the locks of all disks.
 const impactEvery = 10 * time.Second
 
-// queryImpacts starts querying Ceph about each holder whose power-off waits for that.
+// queryImpacts starts querying Ceph about each machine whose power-off waits for that.
 func (l *Leader) queryImpacts(ctx context.Context, state core.State, view core.View) {
 	for _, f := range state.Fences {
 		if f.Open() && core.NeedsImpact(&state, view, l.cfg.Replica.Now(), f) {
@@ -124,7 +124,11 @@ func (l *Leader) readImpact(ctx context.Context, state core.State, name core.Nod
 		impact = l.cfg.Impact(ctx, state, name)
 	}
 	at := l.cfg.Replica.Now()
-	l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.Impact, s.ImpactAt = &impact, at })
+	if state.Spec.Host(name) != nil {
+		l.cfg.Observer.AddHostImpact(name, impact, at)
+	} else {
+		l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.Impact, s.ImpactAt = &impact, at })
+	}
 	_ = clock.Pause(ctx, impactEvery)
 }
 

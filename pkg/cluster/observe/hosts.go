@@ -17,6 +17,8 @@ type hostRecord struct {
 	returning    returningBoot
 	seq          uint64      // the highest one of the boot
 	flags        guard.Flags // of that heartbeat
+	impact       *core.Impact
+	impactAt     core.Time
 }
 
 // returningBoot counts the heartbeats of an earlier boot that have arrived since the last one of the present boot.
@@ -78,6 +80,16 @@ func (r *hostRecord) accepts(h guard.Heartbeat) bool {
 	return true
 }
 
+// AddHostImpact records Ceph's response about a silent standalone host.
+func (o *Observer) AddHostImpact(name core.NodeName, impact core.Impact, at core.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	r := o.hosts[name]
+	r.impact = &impact
+	r.impactAt = at
+	o.hosts[name] = r
+}
+
 // LastHeard returns when the newest heartbeat of a node or host arrived, or 0 if none did.
 func (o *Observer) LastHeard(name core.NodeName) boottime.Time {
 	o.mu.Lock()
@@ -112,6 +124,7 @@ func (o *Observer) hostViews(spec core.Spec, now boottime.Time) map[core.NodeNam
 			Live: livenessOf(heard, silent, timing), Silent: silent, BootID: r.boot,
 			NeverHeard: !heard, LastHeard: heartbeatAge(r.heard, now),
 			ShuttingDown: r.flags&guard.HostShuttingDown != 0, HasCrash: r.flags&guard.HostHasCrash != 0,
+			Impact: r.impact, ImpactAt: r.impactAt,
 		}
 	}
 	return all

@@ -108,14 +108,18 @@ func (l *Led) Propose(_ context.Context, c core.Command) (core.Outcome, error) {
 	return core.Done, nil
 }
 
-// View returns what the leader sees. It must be called with the lock held.
+// View returns what the leader sees. Ceph never objects to a power-off. It must be called with the lock held.
 func (l *Led) View() core.View {
 	v := core.View{Settled: true, Self: "a", Nodes: map[core.NodeName]core.NodeView{}, Voters: l.Has.NodeNames(), LeaseOver: map[core.ServiceName]core.Epoch{}}
 	for name, node := range l.Has.Nodes {
 		v.Nodes[name] = core.NodeView{Live: core.LiveOnline, BootID: node.BootID, Daemon: true, Report: &core.Report{BootID: node.BootID, Level: core.Level}}
 		if l.Silent[name] {
-			v.Nodes[name] = core.NodeView{Live: core.LiveDown, Silent: time.Minute}
+			v.Nodes[name] = core.NodeView{Live: core.LiveDown, Silent: time.Minute, SignsOfLife: core.SignsOfLife{Impact: &core.Impact{}, ImpactAt: l.Has.Now}}
 		}
+	}
+	v.Hosts = map[core.NodeName]core.HostView{}
+	for _, host := range l.Has.Spec.Hosts {
+		v.Hosts[host.Name] = core.HostView{Impact: &core.Impact{}, ImpactAt: l.Has.Now}
 	}
 	return v
 }
