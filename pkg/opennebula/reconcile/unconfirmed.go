@@ -103,7 +103,7 @@ func (f Comparison) WasStoppedAsListed(vm oned.VM) bool {
 	if !isRecorded || !isRead || !isOn(vm) {
 		return false
 	}
-	machine, _ := f.State.Spec.MachineOf(vm.Host)
+	machine, _ := opennebula.MachineOf(&f.State, vm.Host)
 	isSameHost := seen.Host == vm.Host || seen.Host == string(machine)
 	isSameVM := !isAnotherVM(libvirt.VM{Created: seen.Created}, vm)
 	isDetached := func(disk oned.PersistentDisk) bool { return !disk.IsAmong(seen.Disks) }
@@ -190,7 +190,7 @@ func (f Comparison) unconfirmedFindings(found ...[]Finding) []Finding {
 			continue
 		}
 		doubt := cmp.Or(f.doubtAbout(vm), notRunning)
-		machine, _ := f.State.Spec.MachineOf(vm.Host)
+		machine, _ := opennebula.MachineOf(&f.State, vm.Host)
 		all = append(all, Finding{HostID: vm.HostID, InStatus: true, Finding: opennebula.Finding{
 			Host: vm.Host, Node: machine, VM: vm.ID, Name: vm.Name, State: vmstate.OfListed(vm).Name, Needs: opennebula.NeedsOperator,
 			Reason: "it is " + f.describe(doubt) + ". " + f.adviceFor(vm, doubt), Command: OrderShow.command(vm.ID, host{}),

@@ -208,7 +208,7 @@ func (r *stopRound) findHosts() {
 			continue
 		}
 		for _, listed := range c.listing.Hosts {
-			machine, _ := r.state.Spec.MachineOf(listed.Name)
+			machine, _ := opennebula.MachineOf(&r.state, listed.Name)
 			claims[machine]++
 			r.hosts = append(r.hosts, &stopHost{listedHost: listed, cloud: c, machine: machine})
 		}
