@@ -77,7 +77,8 @@ func (c *cloud) hasWriterSinceRollback(disk string, except *guest) bool {
 // changeDisk attaches an image that OpenNebula lists as unused to a running VM. Without one it detaches the VM's newest disk.
 func (c *cloud) changeDisk(g *guest) {
 	p := g.copyOn(c.hostOf(g).n)
-	if g.d.LCM != oned.LCMRunning || g.terminated || p == nil || p.hasLostDisks() || !c.driversReach(p.n) {
+	isRunning := g.d.LCM == oned.LCMRunning && p != nil && !p.hasLostDisks()
+	if !isRunning || g.terminated || !c.driversReach(p.n) {
 		return
 	}
 	for id := range len(c.vms) + spareDisks {

@@ -64,7 +64,7 @@ func TestLieExcusesOnlyItsOwnMachineAndTime(t *testing.T) {
 }
 
 func TestNoticesTwoWritersOfADisk(t *testing.T) {
-	w := guestWorld(t, "at 5s ask-snapshot one before\nat 10s vm-terminates n3\nat 15s ask-rollback one before", time.Minute)
+	w := guestWorld(t, "at 5s ask-snapshot one before\nat 10s vm-terminates n3\nat 15s ask-rollback one before\nat 30s ask-checked n2", time.Minute)
 	deleted := w.cloud.vms[4]
 	if deleted.d.State != oned.StateActive || len(deleted.copiesOf()) > 0 {
 		t.Fatalf("a rollback turns back the database and not the VMs, but %s", w.cloud.standing(deleted))

@@ -106,7 +106,8 @@ func beginsWithInclude(config []byte) bool {
 		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 			continue
 		}
-		return len(words) == 2 && words[0] == "Include" && (words[1] == File || words[1] == dropIns+"/*.conf")
+		directive := strings.Join(words, " ")
+		return directive == "Include "+File || directive == "Include "+dropIns+"/*.conf"
 	}
 	return false
 }

@@ -112,7 +112,8 @@ func (f Comparison) WasStoppedAsListed(vm oned.VM) bool {
 		_, runs := p.domain(vm.ID)
 		return runs
 	})
-	return isSameHost && isSameVM && hasSameDisks && !runs && f.takenDisks(vm.ID) == ""
+	isAsListed := isSameHost && isSameVM && hasSameDisks
+	return isAsListed && !runs && f.takenDisks(vm.ID) == ""
 }
 
 // doubtOfHost returns why the VM's host does not confirm it.

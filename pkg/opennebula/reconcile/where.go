@@ -290,7 +290,8 @@ func (f Comparison) unasked() []Finding {
 func (f Comparison) checkedCommand(checked Place) string {
 	var names []string
 	for _, place := range f.Places {
-		if place.Name == checked.Name || place.Failure != "" || place.Checked || place.Accepted {
+		isNamedAlready := place.Checked || place.Accepted
+		if place.Name == checked.Name || place.Failure != "" || isNamedAlready {
 			names = append(names, place.Name)
 		}
 	}

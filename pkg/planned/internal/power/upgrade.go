@@ -181,7 +181,8 @@ func (u upgrade) awaitsTakeOver(state *core.State, now time.Time) bool {
 	if !u.TakenOver {
 		window += volume.CommandTimeout
 	}
-	return hasFailedUnnoticed && !wasTried && !isLeftToOperator && now.Sub(u.written) < window
+	isDue := hasFailedUnnoticed && !wasTried && !isLeftToOperator
+	return isDue && now.Sub(u.written) < window
 }
 
 // takeOver takes the next step to roll back an abandoned upgrade. The next round repeats a step that fails.
