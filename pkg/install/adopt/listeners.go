@@ -119,7 +119,8 @@ func parseMonitors(lines []string) []netip.Addr {
 // serviceOnPort returns the unit that listens on a TCP port, or "" if that is unknown or a socket unit.
 func (f Front) serviceOnPort(port int) string {
 	for _, l := range f.listeners {
-		if l.port == port && !l.isUDP && l.unit != "" && !strings.HasSuffix(l.unit, ".socket") {
+		isService := l.unit != "" && !strings.HasSuffix(l.unit, ".socket")
+		if l.port == port && !l.isUDP && isService {
 			return l.unit
 		}
 	}
@@ -213,7 +214,8 @@ func (p *Plan) refuseNeededAddresses(f Front) {
 func (p *Plan) servicesAt(f Front, address netip.Addr) (needed, others []string) {
 	for _, l := range f.listeners {
 		isReachable := l.address == address || l.isOnAllAddresses()
-		if !isReachable || p.isInContainer(l) || (l.isUDP && slices.Contains(clientPorts, l.port)) {
+		isClient := l.isUDP && slices.Contains(clientPorts, l.port)
+		if !isReachable || isClient || p.isInContainer(l) {
 			continue
 		}
 		isEssential := essentialPorts[l.port] != "" || cephUnits.MatchString(l.unit)
@@ -249,6 +251,7 @@ func (p *Plan) isInContainer(l listener) bool {
 // hasClients reports whether another machine is connected to a listener at an address.
 func (f Front) hasClients(address netip.Addr, l listener) bool {
 	return !l.isUDP && slices.ContainsFunc(f.connections, func(c connection) bool {
-		return c.local.address == address && c.local.port == l.port && !f.has(c.peer) && !c.peer.IsLoopback()
+		isRemote := !f.has(c.peer) && !c.peer.IsLoopback()
+		return c.local.address == address && c.local.port == l.port && isRemote
 	})
 }
