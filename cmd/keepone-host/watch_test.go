@@ -83,3 +83,29 @@ func TestWatchDestroysVMsWhileLibvirtHangs(t *testing.T) {
 		t.Errorf("destroyed %v, %v", host.destroyed, err)
 	}
 }
+
+// forgetfulHost has a libvirt that knows none of the VMs any more.
+type forgetfulHost struct{ *watchedHost }
+
+func (h forgetfulHost) Writers(ctx context.Context) (libvirt.Writers, error) {
+	writers, err := h.watchedHost.Writers(ctx)
+	for i := range writers.Copies {
+		writers.Copies[i].IsForgotten = true
+	}
+	return writers, err
+}
+
+func (forgetfulHost) CephLogins(context.Context, libvirt.Copy) ([]libvirt.CephLogin, error) {
+	return nil, errors.New("failed to get domain")
+}
+
+func TestWatchDestroysVMsThatLibvirtHasForgotten(t *testing.T) {
+	host := &watchedHost{}
+	watch := cephWatch{host: host, log: io.Discard}
+	_ = watch.check(t.Context())
+	host.refusals = 2
+	watch.host = forgetfulHost{host}
+	if err := watch.check(t.Context()); !slices.Equal(host.destroyed, []int{1}) {
+		t.Errorf("destroyed %v, %v", host.destroyed, err)
+	}
+}
