@@ -22,6 +22,8 @@ func Cases() []lab.Case {
 		pcmk.Setup{Style: pcmk.StylePromotable, CIB: slowMonitors, Edit: harness.FenceableOnly}.Case("pcmk/verdict-pushed", verdictPushed),
 		pcmk.Setup{Style: pcmk.StylePromotable, Nodes: 5, CIB: quickController}.Case("pcmk/rejoined-without-daemon", rejoinedWithoutDaemon),
 		pcmk.Setup{Style: pcmk.StyleOne, Nodes: 5, CIB: quickController}.Case("pcmk/daemon-stopped-elsewhere", daemonStoppedElsewhere),
+		pcmk.Setup{Style: pcmk.StyleOne, CIB: quickController}.Case("pcmk/paused-without-daemon", pausedWithoutDaemon),
+		pcmk.Setup{Style: pcmk.StylePromotable, Row: true}.Case("pcmk/stop-confirmed", stopIsConfirmed),
 		pcmk.Setup{Style: pcmk.StyleOne, Row: true}.Case("pcmk/dc-lost", dcLost),
 		pcmk.Setup{Style: pcmk.StylePromotable, Row: true}.Case("pcmk/leader-lost", leaderLost),
 		pcmk.Setup{Style: pcmk.StyleOne, Row: true}.Case("pcmk/others-lost", othersLost),
