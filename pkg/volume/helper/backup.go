@@ -35,11 +35,25 @@ const (
 func runBackup(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE) // the daemon may end before the job
 	in, out := bufio.NewReader(stdin), json.NewEncoder(stdout)
-	h := backupHelper{in: in, say: func(news volume.BackupNews) { _ = out.Encode(news) }}
+	h := backupHelper{in: in, watchdog: newWatchdog()}
+	h.say = func(news volume.BackupNews) {
+		h.watchdog.feed()
+		_ = out.Encode(news)
+	}
 	if err := worker.ReadOrder(in, &h.job); err != nil {
 		return err
 	}
-	if err := h.run(ctx); err != nil {
+	var err error
+	if h.job.Place.IsDirectory() && !h.job.Encrypt {
+		err = h.watchdog.run(func() error { return h.run(ctx) })
+	} else {
+		err = h.run(ctx)
+	}
+	switch {
+	case errors.Is(err, errHung): // the next backup removes the snapshot
+		text := fmt.Sprintf("the backup to %s has made no progress for %s: check that its share responds on this node", h.job.Place, hangTimeout)
+		return json.NewEncoder(stdout).Encode(volume.BackupNews{Failure: &worker.Failure{Code: worker.CodeBackupTarget, Message: text}})
+	case err != nil:
 		last := volume.BackupNews{Failure: worker.AsFailure(err), Health: h.health}
 		if h.taken != "" {
 			last.Remove = []string{h.taken}
@@ -55,6 +69,8 @@ type backupHelper struct {
 	say    func(volume.BackupNews)
 	taken  string         // snapshot that the daemon has taken for a backup that is not complete
 	health *backup.Health // after the verification
+
+	watchdog watchdog
 }
 
 func (h *backupHelper) step(format string, args ...any) {
@@ -191,6 +207,7 @@ func (h *backupHelper) watch(ctx context.Context, source string) (watched contex
 	said := time.Now()
 	progress = func(p backup.Progress) {
 		stalled.Reset(stallTimeout)
+		h.watchdog.feed()
 		if time.Since(said) < progressInterval {
 			return
 		}
