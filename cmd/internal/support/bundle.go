@@ -88,7 +88,7 @@ func (b *Bundle) addDocument(ctx context.Context, c *console.Console) {
 		return
 	}
 	// The text itself is left out, because its comments may contain old passwords.
-	spec, err := config.Parse(document.Text, config.Options{File: "cluster document", Sealed: true, Growing: true})
+	spec, err := c.EffectiveSpec(ctx, document.Text)
 	if err != nil {
 		b.miss("the cluster document, which this version can't read")
 		return
