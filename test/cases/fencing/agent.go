@@ -3,6 +3,7 @@ package fencing
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -91,11 +92,11 @@ func withIPMILan(ctx context.Context, c *harness.Cluster) error {
 
 // redfish serves a system for each node, with the GUID of its BMC. It returns the options of a device.
 func redfish(ctx context.Context, c *harness.Cluster) (options func(*lab.Node) string, stop func(), err error) {
-	return redfishBehind(ctx, c, func(service http.Handler) http.Handler { return service })
+	return redfishBehind(ctx, c, nil, func(service http.Handler) http.Handler { return service })
 }
 
-// redfishBehind is redfish with a handler before the service.
-func redfishBehind(ctx context.Context, c *harness.Cluster, front func(http.Handler) http.Handler) (options func(*lab.Node) string, stop func(), err error) {
+// redfishBehind is redfish with a handler before the service. config may be nil.
+func redfishBehind(ctx context.Context, c *harness.Cluster, config *tls.Config, front func(http.Handler) http.Handler) (options func(*lab.Node) string, stop func(), err error) {
 	routes := http.NewServeMux()
 	for _, n := range c.Nodes() {
 		system := "/redfish/v1/Systems/" + n.Name
@@ -117,7 +118,7 @@ func redfishBehind(ctx context.Context, c *harness.Cluster, front func(http.Hand
 	if err != nil {
 		return nil, nil, err
 	}
-	server := &httptest.Server{Listener: l, Config: &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := &httptest.Server{Listener: l, TLS: config, Config: &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, password, _ := r.BasicAuth(); password != "hush" {
 			http.Error(w, "{}", http.StatusUnauthorized)
 			return
@@ -157,7 +158,7 @@ func withRedfish(ctx context.Context, c *harness.Cluster) error {
 // withRedirect has BMCs that redirect each path to the one with a slash at its end. Their port is part of the address,
 // and their password comes from a script.
 func withRedirect(ctx context.Context, c *harness.Cluster) error {
-	options, stop, err := redfishBehind(ctx, c, func(service http.Handler) http.Handler {
+	options, stop, err := redfishBehind(ctx, c, nil, func(service http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			path, hasSlash := strings.CutSuffix(r.URL.Path, "/")
 			if !hasSlash {

@@ -13,6 +13,7 @@ func Cases() []lab.Case {
 	return []lab.Case{
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/ipmilan", withIPMILan),
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/redfish", withRedfish),
+		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/certificate", withNewCertificate),
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/levels", withLevels),
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/redirect", withRedirect),
 		harness.Setup{Edit: harness.BMCAlone}.Case("fence-agent/delay", withDelay),
