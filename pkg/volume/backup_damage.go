@@ -47,7 +47,7 @@ func damageOf(state *core.State, service core.ServiceName) (backupDamage, bool) 
 // usesDestination reports whether the schedule or the newest backup of a service has this destination.
 func usesDestination(state *core.State, service core.ServiceName, to string) bool {
 	spec := state.Spec.Service(service)
-	if spec == nil || spec.Backup.Declined {
+	if spec == nil {
 		return false
 	}
 	newest, _ := backupTable.Get(state, string(service))
