@@ -112,7 +112,7 @@ func TestUserInputExample(t *testing.T) {
 		{"addresses", filled, `c.toml:8:1: all addresses are those of the example: use your own. If these are yours, change the cluster's name garage`},
 		{
 			"passwords", strings.Replace(strings.ReplaceAll(text, "10.", "172."), `action = "warn"`, "user = \"ha\"\npassword = \"…\"", 1),
-			`c.toml:12:1: node.bmc.password is a placeholder, "…" (also on line 33): write the real value`,
+			`c.toml:12:1: node.bmc.password is a placeholder, "…" (also on line 32): write the real value`,
 		},
 		{"another name", strings.Replace(filled, `"garage"`, `"attic"`, 1), ""},
 		{"another address", strings.Replace(filled, `10.0.0.50`, `10.0.0.51`, 1), ""},
