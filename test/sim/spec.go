@@ -59,6 +59,7 @@ func makeService(shape Shape, i int) core.ServiceSpec {
 		Probes: []core.ProbeSpec{{Kind: "tcp", Interval: 2 * time.Second, Timeout: time.Second, Failures: 3}},
 	}
 	s.Guests.After = time.Duration(shape.GuestsAfter) * time.Second
+	s.Backup.Declined = shape.level() >= core.LevelSafeDefaults // the simulator makes none
 	if shape.Share {
 		s.Shares = []core.ShareSpec{theShare}
 	}

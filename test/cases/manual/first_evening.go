@@ -45,7 +45,7 @@ func followReadme(ctx context.Context, l *lab.Lab) error {
 		func() error {
 			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"history", "--all"}, "keepone has set up OpenNebula", "has allowed its Ceph user to read "+lab.GuestPool)
 		},
-		func() error { return t.AwaitSaid(ctx, protectionTimeout, first, []string{"vm", "list"}, "2 protected") },
+		func() error { return t.AwaitSaid(ctx, protectionTimeout, first, []string{"vm", "list"}, "2 of 2 VMs are protected") },
 		func() error {
 			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"volume", "snapshot", "list", harness.Service}, "hourly-")
 		},

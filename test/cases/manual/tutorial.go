@@ -160,7 +160,9 @@ func (t *tutorial) answer(screen, prompt string) string {
 			n = remote
 		}
 	}
-	if t.acceptsProposals && strings.Contains(strings.Join(strings.Fields(prompt), " "), "(yes or no)") {
+	question := strings.Join(strings.Fields(prompt), " ")
+	hasProposal := strings.Contains(question, "(yes or no)") || strings.Contains(question, "Destination of backups")
+	if t.acceptsProposals && hasProposal {
 		return ""
 	}
 	bmc := n.BMC()
@@ -173,6 +175,7 @@ func (t *tutorial) answer(screen, prompt string) string {
 		{Prompt: "Ceph user client.keepone", Answer: ""},
 		{Prompt: "Bridge", Answer: "svc0"},
 		{Prompt: "Address of the front-end", Answer: t.Address},
+		{Prompt: "Destination of backups", Answer: "none"},
 		{Prompt: "Other nodes", Answer: "root@n2 root@n3"},
 		{Prompt: "Type yes", Answer: "yes"},
 	})
