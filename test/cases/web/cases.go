@@ -27,6 +27,7 @@ func Cases() []lab.Case {
 		harness.Setup{}.Case("web/two-people", atNight(twoPeople)),
 		harness.Setup{}.Case("web/ordered-failover", atNight(orderedFailover)),
 		harness.Setup{Edit: harness.BMCAlone}.Case("web/stuck-fence", atNight(stuckFence)),
+		harness.Setup{}.Case("web/logout", atNight(logoutEverywhere)),
 		harness.Setup{}.Case("web/no-quorum", atNight(lostQuorum)),
 		harness.Setup{}.Case("web/isolated-holder", atNight(isolatedHolder)),
 		harness.Setup{}.Case("web/lost-connection", atNight(lostConnection)),
