@@ -40,20 +40,6 @@ func deployOnly(ctx context.Context, s *cloud.Estate, n *lab.Node) error {
 	return err
 }
 
-// resumeAndHang powers a guest off, and begins a deployment of it that waits on its node.
-func resumeAndHang(ctx context.Context, s *cloud.Estate, n *lab.Node, id int) error {
-	if _, err := s.Oned(ctx, "one.vm.action", "poweroff-hard", id); err != nil {
-		return err
-	}
-	if err := s.HoldDeployment(id, n, true); err != nil {
-		return err
-	}
-	return harness.Await(ctx, cloud.RestartLimit, "a guest that can be resumed", func() error {
-		_, err := s.Oned(ctx, "one.vm.action", "resume", id)
-		return err
-	})
-}
-
 // reconnectOnlyCeph lets an isolated node reach Ceph, and no other node.
 func reconnectOnlyCeph(ctx context.Context, s *cloud.Estate, n *lab.Node) error {
 	return errors.Join(partition(ctx, s, n), n.EndIsolation(ctx))

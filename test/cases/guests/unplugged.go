@@ -119,15 +119,15 @@ func diskWasNeverWritten(ctx context.Context, s *cloud.Estate) error {
 	)
 }
 
-// deploymentsInFlight has two deployments that hang on the host. One continues while the host is cut off, the other one would
-// continue after its release.
+// deploymentsInFlight has two deployments that hang on the host, after a crash of their VMs. One continues while the host is cut
+// off, the other one would continue after its release.
 func deploymentsInFlight(ctx context.Context, s *cloud.Estate) error {
 	n, ids, err := fenceableVictim(ctx, s, "", "") // a VM that keepone has never seen running would wait for a proof
 	if err != nil {
 		return err
 	}
 	for _, id := range ids {
-		if err := resumeAndHang(ctx, s, n, id); err != nil {
+		if err := errors.Join(s.HoldDeployment(id, n, true), s.Crash(ctx, n, id)); err != nil {
 			return err
 		}
 	}
