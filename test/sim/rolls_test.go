@@ -36,17 +36,14 @@ func TestRollEndsNoVMWhileTheFrontEndIsStopped(t *testing.T) {
 	}
 }
 
-// The rollback makes OpenNebula list the VMs as powered off, while they run.
+// A wrong report of the monitoring makes OpenNebula list the VMs as powered off, while they run.
 func TestRollEndsNoVMThatOpenNebulaDoesNotList(t *testing.T) {
 	p := play(t, `plans
 guests 2
 prefer one n2
-at 20s ask-power-drill
-at 26100ms ask-snapshot one off
-at 40s ask-rollback one off
 at 60s ask-roll
 run 70s`, func(w *World) {
-		w.at(25*time.Second, func() {
+		w.at(59900*time.Millisecond, func() {
 			for _, g := range w.cloud.vms {
 				w.cloud.reported(g, false)
 			}

@@ -33,8 +33,9 @@ var readOtherText = map[string]string{
 	"pkg/node/release/cgroup.go":        "cgroup.events",
 	"pkg/node/worker/cgroup.go":         "cgroup.events",
 	"pkg/opennebula/repairs.go":         "a command line",
-	"pkg/volume/helper/volume.go":       "the output of tar and cp",
 
+	"pkg/pacemaker/ocf/node/attributes.go":       "the output of attrd_updater",
+	"pkg/volume/internal/source/unpack.go":       "the output of tar and cp",
 	"pkg/opennebula/internal/vmfiles/vmfiles.go": "the line protocol of keepone-host vm-files",
 }
 

@@ -106,7 +106,8 @@ func (e *evacuation) findTargets(ctx context.Context, guests []guest) (map[int]r
 func (e *evacuation) migrateLive(ctx context.Context, g guest, host int) error {
 	// I3: OpenNebula would start a VM a second time that has become UNKNOWN since it was listed.
 	now, err := e.client.Details(ctx, g.ID)
-	if err != nil || now.State != oned.StateActive || now.LCM != oned.LCMRunning || now.Last().HostID != e.host.ID {
+	isRunning := now.State == oned.StateActive && now.LCM == oned.LCMRunning
+	if err != nil || !isRunning || now.Last().HostID != e.host.ID {
 		return err
 	}
 	e.live[g.ID] = liveStarted

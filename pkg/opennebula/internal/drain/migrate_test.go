@@ -74,3 +74,15 @@ func TestVMThatHasBecomeUnknownIsNotMigrated(t *testing.T) {
 		accesstest.Expect(t, cloud.Taken(), err)
 	})
 }
+
+// The scheduler would start it a second time, too (I3).
+func TestUnknownVMIsNotLeftToTheScheduler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		cloud.Host(2).State = oned.HostDisabled
+		cloud.Host(3).State = oned.HostDisabled
+		cloud.Add(3, oned.LCMUnknown)
+		_, err := evacuate(t.Context(), s, time.Hour)
+		accesstest.Expect(t, cloud.Taken(), err)
+	})
+}

@@ -191,13 +191,16 @@ func (o *Oned) migrateLive(vm *VM, to *Host, isLive bool) (payload, refusal stri
 		return "", vm.Pinned
 	}
 	from, now := o.Host(vm.Host), time.Now()
-	vm.Resched, vm.Before, vm.Host, vm.LCM = false, vm.Host, to.ID, LCMMigrate
+	vm.Before, vm.Host = vm.Host, to.ID
+	vm.Resched = false
+	vm.LCM = LCMMigrate
 	from.Counting = append(from.Counting, vm.ID)
 	vm.next(now, func() {
 		from.Counting = slices.DeleteFunc(from.Counting, func(id int) bool { return id == vm.ID })
 		vm.LCM, vm.run = oned.LCMRunning, now
 		if vm.FailsLive {
-			vm.Before, vm.Host, vm.Failure = 0, from.ID, "Unsafe migration"
+			vm.Before, vm.Host = 0, from.ID
+			vm.Failure = "Unsafe migration"
 		}
 	})
 	return "1", ""
