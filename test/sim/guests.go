@@ -384,6 +384,9 @@ func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int,
 	if strings.Contains(script, "outcome=") {
 		return 0, c.stopDomains(ctx, n, script)
 	}
+	if strings.Contains(script, "guest=one-") { // the list of processes: this libvirt forgets none
+		return 0, "keepone-end\n"
+	}
 	if strings.Contains(script, libvirt.CrashList) {
 		return 0, c.hosts[n.id].crashList()
 	}

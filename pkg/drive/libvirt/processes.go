@@ -1,6 +1,8 @@
 package libvirt
 
 import (
+	"context"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -17,6 +19,9 @@ type IncompleteListing struct {
 func (e *IncompleteListing) Error() string { return e.Cause.Error() }
 
 func (e *IncompleteListing) Unwrap() error { return e.Cause }
+
+// matchQemu is a pattern of awk for the line of a VM's qemu, in the output of ps with the columns pid, ppid, user and args.
+const matchQemu = `$4 ~ /qemu|kvm$/ && / guest=one-/ `
 
 // describeQemu is an action of awk for a line of ps. It prints the PID and the few needed parts of qemu's long command line.
 const describeQemu = `{
@@ -70,4 +75,25 @@ func withProcesses(listed, processes []Copy) []Copy {
 		all = append(all, p)
 	}
 	return all
+}
+
+const qemuScript = `processes=$(ps -e -ww -o pid= -o ppid= -o user:32= -o args=) || exit
+printf '%s\n' "$processes" | awk '` + matchQemu + describeQemu + `' || exit`
+
+// AllVMs is VMs with each VM whose qemu libvirt has forgotten, because that may still write (I3). Only the ID of such a VM is known.
+func AllVMs(ctx context.Context, run Exec) ([]VM, error) {
+	all, err := VMs(ctx, run)
+	if err != nil {
+		return nil, err
+	}
+	lines, err := Host{Run: run}.script(ctx, qemuScript)
+	if err != nil {
+		return nil, fmt.Errorf("list processes: %w", err)
+	}
+	for _, process := range parseQemuProcesses(lines) {
+		if !slices.ContainsFunc(all, func(vm VM) bool { return vm.ID == process.VM }) {
+			all = append(all, VM{ID: process.VM})
+		}
+	}
+	return all, nil
 }

@@ -71,6 +71,27 @@ func TestQemuThatLibvirtHasForgottenIsAWriter(t *testing.T) {
 	}
 }
 
+// This runs the real script with a stand-in for ps.
+func TestAllVMsIncludeAForgottenQemu(t *testing.T) {
+	for ps, want := range map[string]int{
+		"echo '4711 1 oneadmin /usr/bin/qemu-kvm-one -name guest=one-7,debug-threads=on'": 1,
+		"echo '4712 1 root grep guest=one-7'":                                             0,
+	} {
+		vms, err := AllVMs(t.Context(), func(ctx context.Context, argv ...string) ([]byte, error) {
+			if argv[0] == "virsh" {
+				return nil, nil
+			}
+			return Here(ctx, "sh", "-c", "ps() { "+ps+"; }; "+argv[len(argv)-1])
+		})
+		if err != nil || len(vms) != want || (want == 1 && vms[0].ID != 7) {
+			t.Errorf("%s: %+v, %v", ps, vms, err)
+		}
+	}
+	if vms, err := AllVMs(t.Context(), scriptedHost(map[string]string{"--name": ""}).Run); err == nil {
+		t.Errorf("without a list of the processes: %+v", vms)
+	}
+}
+
 func TestDomainIDOfAForgottenQemuIsNotDestroyed(t *testing.T) {
 	var script string
 	host := Host{Run: func(_ context.Context, argv ...string) ([]byte, error) {

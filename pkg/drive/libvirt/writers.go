@@ -34,7 +34,7 @@ type Writers struct {
 const writersScript = `echo "boot $(cat /proc/sys/kernel/random/boot_id) $(cut -d. -f1 /proc/uptime) $$"
 processes=$(ps -e -ww -o pid= -o ppid= -o user:32= -o args=) || exit
 printf '%s\n' "$processes" | awk '
-	$4 ~ /qemu|kvm$/ && / guest=one-/ ` + describeQemu + `
+	` + matchQemu + describeQemu + `
 	$3 == "oneadmin" || /virsh|\/vmm\// { $1 = $1; print "process", substr($0, 1, 160) }' || exit
 processes=$(ps -e -o pid= -o stat= -o nlwp= -o args=) || exit
 printf '%s\n' "$processes" | awk '$4 ~ /^\[(qemu|kvm\])/ && !($2 ~ /^Z/ && $3 <= 1) { print "exiting", $1 }' || exit

@@ -38,7 +38,7 @@ func Register(d *feature.Daemon) {
 func accessOf(d *feature.Daemon) *access.Daemon {
 	a := &access.Daemon{
 		Server: d.Requests, FrontEnds: frontEndsOf(d), IsOff: d.Power.IsOff,
-		ListVMs: func(ctx context.Context) ([]libvirt.VM, error) { return libvirt.VMs(ctx, libvirt.Here) },
+		ListVMs: func(ctx context.Context) ([]libvirt.VM, error) { return libvirt.AllVMs(ctx, libvirt.Here) },
 		HasPlan: func(state *core.State) bool {
 			return slices.ContainsFunc(d.PlannedWork, func(isActive func(*core.State) bool) bool { return isActive(state) })
 		},

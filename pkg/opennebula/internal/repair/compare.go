@@ -136,7 +136,7 @@ func (r *repair) askPlace(ctx context.Context, f reconcile.Facts, p reconcile.Pl
 	if p.HostID == reconcile.NoHost {
 		return nil, errors.New("OpenNebula does not know it, so its front-end can't log in there")
 	}
-	return libvirt.VMs(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+	return libvirt.AllVMs(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
 		return r.server.Login(ctx, r.service, p.Name, script)
 	}))
 }

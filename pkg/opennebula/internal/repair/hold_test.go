@@ -191,6 +191,8 @@ func TestHostsOutside(t *testing.T) {
 			switch {
 			case !slices.Contains(argv, "kvm7"):
 				return 0, "", nil
+			case strings.Contains(argv[len(argv)-1], "ps -e"):
+				return 0, "keepone-end\n", failure
 			case strings.Contains(argv[len(argv)-1], "dumpxml"):
 				return 0, "<domain type='kvm'>\n<name>one-1</name>\n</domain>\n", failure
 			}
