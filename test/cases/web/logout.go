@@ -9,12 +9,15 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
+// hasReloaded is true on a page whose own session has ended, because it has joined that of a link.
+const hasReloaded = `performance.getEntriesByType("navigation")[0].type == "reload"`
+
 // follows selects the link to the page of another node, which must show the cluster without a login.
 func (n night) follows(node *lab.Node) func() error {
 	return func() error {
 		return harness.InTurn(
 			n.clicks(fmt.Sprintf(`#peers a[href*="%s"]`, n.pages[node])),
-			n.Sees(`document.body.dataset.node == "`+node.Name+`" && document.getElementById("live") && !location.hash`))
+			n.Sees(`document.body.dataset.node == "`+node.Name+`" && document.getElementById("live") && !location.hash.includes("pass")`))
 	}
 }
 
@@ -38,7 +41,7 @@ func logoutEverywhere(ctx context.Context, n night) error {
 
 		logIn(first), n.follows(second), n.follows(first), logOutHere, n.isLoggedOut(second),
 
-		logIn(second), logIn(first), n.follows(second), n.Sees(`document.querySelector('a[href^="/do/"]')`),
+		logIn(second), logIn(first), n.follows(second), n.Sees(hasReloaded+` && document.querySelector('a[href^="/do/"]')`),
 		n.follows(third), logOutHere, n.isLoggedOut(first), n.isLoggedOut(second),
 
 		logIn(first), n.follows(second),
