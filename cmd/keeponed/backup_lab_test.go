@@ -77,6 +77,7 @@ func (b *backups) change(pattern string) {
 func TestBackup(t *testing.T) {
 	b := newBackups(t, newVolume(t))
 	image := b.job.Volume.Name()
+	b.change("seq") // it overwrites the superblock, by which a destination recognizes its volume
 	full, err := b.run()
 	if err != nil || !full.Full {
 		t.Fatalf("%+v, %v", full, err)

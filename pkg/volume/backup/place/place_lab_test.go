@@ -5,6 +5,7 @@ package place
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"os"
@@ -252,7 +253,12 @@ func (v *volumeTest) findDamage(policy backup.Policy) {
 	}
 	switch store := v.store.(type) {
 	case image: // the next backup inherits the write
-		v.rbd("bench", "--io-type", "write", "--io-size", "4K", "--io-total", "4K", "--io-threads", "1", store.name)
+		diff := binary.LittleEndian.AppendUint64([]byte("rbd diff v1\ns"), 8<<20)
+		diff = binary.LittleEndian.AppendUint64(append(diff, 'w'), 0)
+		diff = append(binary.LittleEndian.AppendUint64(diff, 7), "damaged"+"e"...)
+		if err := v.ceph.ImportDiff(v.t.Context(), store.name, bytes.NewReader(diff)); err != nil {
+			v.t.Fatal(err)
+		}
 		if _, err := v.backUp(policy, nil); err != nil {
 			v.t.Fatal(err)
 		}
