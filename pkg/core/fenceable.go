@@ -129,6 +129,16 @@ func (s *State) HasWorkingOutlets(v View, name NodeName) bool {
 	return problem == ""
 }
 
+// MayHaveOnlyOutlets reports whether outlets may be the only fence devices of a machine that work. They stay on when the
+// machine loses power, so the proof then waits for a power-off. Reports do not say which of several devices has failed.
+func (s *State) MayHaveOnlyOutlets(v View, name NodeName) bool {
+	machine := s.Spec.Machine(name)
+	if machine == nil || machine.BMC == nil || !machine.BMC.hasLevelOfOutlets() {
+		return false
+	}
+	return machine.HasOnlyOutlets() || !s.HasWorkingOutlets(v, name)
+}
+
 // hasLevelOfOutlets reports whether all fence devices of some level are outlets.
 func (b *BMCSpec) hasLevelOfOutlets() bool {
 	needsMachine := map[int]bool{}

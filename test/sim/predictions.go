@@ -122,7 +122,7 @@ func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.Protection
 
 // waitOf returns the announced wait for a machine whose BMC can't show that it is off.
 func (w *World) waitOf(whatIf report.WhatIf, isUnplugged bool) time.Duration {
-	isSeenOff := !isUnplugged && whatIf.BMC == "" && w.shape.Devices != onlyOutlets
+	isSeenOff := !isUnplugged && whatIf.BMC == "" && !whatIf.ByOutlets
 	if isSeenOff || whatIf.IfSilent == nil {
 		return 0
 	}

@@ -17,13 +17,15 @@ import (
 
 // WhatIf is the output of `keepone what-if -o json`: a prediction.
 type WhatIf struct {
-	Schema   int     `json:"schema"`
-	Lose     string  `json:"lose"`
-	BMCDead  bool    `json:"bmcDead"`
-	BMC      string  `json:"bmc"`             // why the node's BMC could not prove anything, or empty
-	Leader   string  `json:"leader"`          // the leader after the loss. Another voter may be elected instead
-	Election float64 `json:"electionSeconds"` // approximate time without a leader. 0 if the leader stays
-	NoAction string  `json:"halted"`          // why keepone would do nothing (no quorum), or empty
+	Schema  int    `json:"schema"`
+	Lose    string `json:"lose"`
+	BMCDead bool   `json:"bmcDead"`
+	BMC     string `json:"bmc"` // why the node's BMC could not prove anything, or empty
+	// true if its BMC may not work, so that keepone has to switch its outlets off
+	ByOutlets bool    `json:"byOutlets,omitempty"`
+	Leader    string  `json:"leader"`          // the leader after the loss. Another voter may be elected instead
+	Election  float64 `json:"electionSeconds"` // approximate time without a leader. 0 if the leader stays
+	NoAction  string  `json:"halted"`          // why keepone would do nothing (no quorum), or empty
 	// why the node would not be powered off if it hung: what Ceph would lose. Empty if Ceph would lose nothing, or
 	// if that is unknown
 	NotPoweredOff string `json:"spared"`
@@ -92,7 +94,7 @@ func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf,
 		return WhatIf{}, fmt.Errorf("what if %s were lost: %w", q.Node, err)
 	}
 	out := WhatIf{
-		Schema: Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, Leader: string(a.Leader), Election: Seconds(a.Election),
+		Schema: Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, ByOutlets: a.ByOutlets, Leader: string(a.Leader), Election: Seconds(a.Election),
 		NoAction: a.Halted, State: string(a.NodeState), Services: []WhatIfService{}, Steps: []WhatIfStep{},
 		Ceph: append([]string{}, q.Ceph.Lost...), IfSilent: diagnosis.IfSilent(snapshot, q.Node),
 	}
@@ -212,6 +214,9 @@ func (a WhatIf) conditions() string {
 	text := ""
 	if a.BMC != "" {
 		text += " Its BMC can't prove that it is off: " + a.BMC + "."
+	}
+	if a.ByOutlets {
+		text += " No BMC is known to work there, and its outlets stay on, so keepone waits as for a machine that hangs."
 	}
 	if a.Election > 0 {
 		text += fmt.Sprintf(" It is the leader, so another one is elected first (about %s).", terminal.Duration(a.Election))

@@ -29,6 +29,7 @@ type simulation struct {
 	leaderSince core.Time // when the leader was elected
 	pastStarts  map[core.ServiceName]startTimes
 	bmcProblem  string    // why the lost node's BMC proves nothing; empty if it does
+	byOutlets   bool      // only its outlets could prove it off
 	provenOff   core.Time // when its BMC has proven it off; 0: not yet
 	ceph        cephOutage
 }
@@ -48,6 +49,7 @@ func newSimulation(s core.State, v core.View, now core.Time, loss Loss) *simulat
 	case loss.Unplugged && !s.HasWorkingOutlets(v, loss.Node):
 		w.bmcProblem = "it has no power either"
 	}
+	w.byOutlets = w.bmcProblem == "" && (loss.Unplugged || s.MayHaveOnlyOutlets(v, loss.Node))
 	return w
 }
 
@@ -104,7 +106,7 @@ func (w *simulation) updateView() {
 		n.Live = core.LiveDown
 	}
 	// Outlets stay on when a power supply fails, so only a fence gets a proof from them.
-	reportsOff := w.bmcProblem == "" && !w.loss.Unplugged
+	reportsOff := w.bmcProblem == "" && !w.byOutlets
 	if reportsOff && silent >= max(w.firstReading(), w.leaderSince.Sub(w.started))+t.OffReadings {
 		n.OffProof = w.offProof()
 		if n.Live == core.LiveOnline {
@@ -154,7 +156,7 @@ func (w *simulation) runFences() {
 		if f.State != core.FenceRequested || f.Node != w.loss.Node || age < cutOffTime {
 			continue
 		}
-		waitsForBMC := w.loss.Unplugged && age < attemptTime // outlets are used only after the BMC's timeout
+		waitsForBMC := w.byOutlets && age < attemptTime // outlets are used only after the BMC's timeout
 		if w.bmcProblem == "" && !waitsForBMC && !w.awaitsPowerOff(f) {
 			w.commit(f.Executor, core.AddProof{Fence: f.ID, Proof: *w.offProof()})
 			w.provenOff = cmp.Or(w.provenOff, w.now)
@@ -176,7 +178,7 @@ func (w *simulation) runFences() {
 // awaitsPowerOff reports whether a service that writes to more than its volume waits until the gate lets the fence switch
 // the outlets of the lost node off.
 func (w *simulation) awaitsPowerOff(f core.Fence) bool {
-	return w.loss.Unplugged && f.Open() && !f.MayPowerOff && slices.ContainsFunc(f.Targets, w.state.AwaitsOutsideProof)
+	return (w.loss.Unplugged || w.byOutlets) && f.Open() && !f.MayPowerOff && slices.ContainsFunc(f.Targets, w.state.AwaitsOutsideProof)
 }
 
 // cutOff adds a storage proof for the target, or returns why the executor can't get one.

@@ -34,6 +34,7 @@ type Loss struct {
 // Prediction is what the cluster would do.
 type Prediction struct {
 	BMC       string         // why its BMC could not prove it off; empty if it could
+	ByOutlets bool           // only its outlets could prove it off, after a power-off
 	Leader    core.NodeName  // the next leader
 	Election  time.Duration  // time without a leader; 0: the leader stays
 	Halted    string         // why the cluster would do nothing at all; empty if it would act
@@ -106,7 +107,7 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 // predict runs the simulation of a lost node. s and v are from before the loss.
 func (w *simulation) predict(s core.State, v core.View) Prediction {
 	loss := w.loss
-	a := Prediction{BMC: w.bmcProblem, Leader: w.view.Self}
+	a := Prediction{BMC: w.bmcProblem, ByOutlets: w.byOutlets, Leader: w.view.Self}
 	if w.view.Self == loss.Node || w.view.Self == "" {
 		w.view.Self = ""
 		a.Leader = w.nextLeader()
@@ -135,7 +136,7 @@ func (w *simulation) predict(s core.State, v core.View) Prediction {
 // stay as they are, unless Ceph needs it. keepone fences it only if it has a guard.
 func predictForHost(s core.State, v core.View, now core.Time, loss Loss) Prediction {
 	w := newSimulation(s, v, now, loss)
-	a := Prediction{BMC: w.bmcProblem, Leader: v.Self, NodeState: core.NodeDown}
+	a := Prediction{BMC: w.bmcProblem, ByOutlets: w.byOutlets, Leader: v.Self, NodeState: core.NodeDown}
 	if a.BMC == "" && s.HasGuard(loss.Node) && !s.Maintenance.On {
 		a.NodeState = core.NodeFenced
 	}
