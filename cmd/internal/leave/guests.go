@@ -49,9 +49,13 @@ func checkRestarts(s *core.State, service core.ServiceName) error {
 		if down := loss.Value.DownVMs(); len(down) > 0 {
 			return fmt.Errorf("keepone is restarting %s of %s. %s", phrase.Count(len(down), "VM"), machine.Name, status)
 		}
-		if loss.Value.Open {
-			return fmt.Errorf("%s was lost, and is not back in OpenNebula. Bring it back, or remove it from the cluster if it is gone permanently. %s", machine.Name, status)
+		isUndecided := loss.Value.Down == 0 || loss.Value.Obstacle != ""
+		if loss.Value.Open && isUndecided {
+			return fmt.Errorf("%s was lost, and its VMs may still have to be restarted. %s", machine.Name, status)
 		}
+	}
+	if opennebula.IsRestarting(s, service, s.Now) {
+		return fmt.Errorf("a host has just been lost, and keepone is about to restart its VMs. %s", status)
 	}
 	return nil
 }

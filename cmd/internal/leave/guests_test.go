@@ -77,6 +77,7 @@ func TestUnfinishedWorkOnVMsPreventsADeparture(t *testing.T) {
 		}},
 		{name: "restarting", change: func(s *core.State) { lose(s, opennebula.Loss{Open: true, Pending: []int{4}}) }, refusal: "restarting 1 VM of n1"},
 		{name: "open loss", change: func(s *core.State) { lose(s, opennebula.Loss{Open: true}) }, refusal: "n1 was lost"},
+		{name: "a host that stays off, without VMs to restart", change: func(s *core.State) { lose(s, opennebula.Loss{Open: true, Down: 1}) }},
 		{name: "closed loss", change: func(s *core.State) { lose(s, opennebula.Loss{Down: 1}) }},
 		{name: "loss of a removed machine", change: func(s *core.State) {
 			lose(s, opennebula.Loss{Open: true})
