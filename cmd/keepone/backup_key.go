@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -32,11 +33,20 @@ func (f keyFileFlag) Set(path string) (err error) {
 
 // readKeyFile returns the keys in a file, one per line.
 func readKeyFile(path string) (string, error) {
-	text, err := os.ReadFile(path)
+	file, err := os.Open(path)
 	if err != nil {
 		return "", err
 	}
-	keys, err := backup.ParseKeys(string(text))
+	defer file.Close()
+	text, err := config.ReadText(path, file)
+	if err != nil {
+		return "", err
+	}
+	var lines []string
+	for line := range strings.Lines(text) {
+		lines = append(lines, strings.TrimSpace(line)) // a copy from a password manager may have spaces around it
+	}
+	keys, err := backup.ParseKeys(strings.Join(lines, "\n"))
 	if err != nil {
 		return "", fmt.Errorf("read %s: %w", path, err)
 	}

@@ -22,6 +22,11 @@ func Cases() []lab.Case {
 			Prepare: harness.GetSSHServer,
 			Run:     func(ctx context.Context, t *lab.T) error { return followReadme(ctx, t.Lab) },
 		},
+		{
+			Name: "defaults/first-backup", Nodes: 3, Takes: 2 * time.Minute, Limit: 12 * time.Minute, Needs: harness.Needs,
+			Prepare: harness.GetSSHServer,
+			Run:     func(ctx context.Context, t *lab.T) error { return followReadmeWithBackups(ctx, t.Lab) },
+		},
 		harness.Setup{Form: formInGuestPool, Takes: time.Minute}.Case("manual/move-volume", moveVolume),
 	}
 }

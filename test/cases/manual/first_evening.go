@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path"
 	"regexp"
 	"strings"
 	"time"
@@ -45,7 +47,9 @@ func followReadme(ctx context.Context, l *lab.Lab) error {
 		func() error {
 			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"history", "--all"}, "keepone has set up OpenNebula", "has allowed its Ceph user to read "+lab.GuestPool)
 		},
-		func() error { return t.AwaitSaid(ctx, protectionTimeout, first, []string{"vm", "list"}, "2 of 2 VMs are protected") },
+		func() error {
+			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"vm", "list"}, "2 of 2 VMs are protected")
+		},
 		func() error {
 			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"volume", "snapshot", "list", harness.Service}, "hourly-")
 		},
@@ -54,6 +58,22 @@ func followReadme(ctx context.Context, l *lab.Lab) error {
 		func() error { return victim.PowerCut(ctx) },
 		func() error { return estate.AwaitGuests(ctx, vms, victim) },
 		func() error { return errors.Join(estate.StartedOnce(vms, victim), estate.RanOnce(ctx)) },
+	)
+}
+
+// followReadmeWithBackups names a directory when `keepone init` asks for one. A backup must follow without another command.
+func followReadmeWithBackups(ctx context.Context, l *lab.Lab) error {
+	t := &tutorial{Cluster: &harness.Cluster{Lab: l, Address: lab.ServiceAddress(1)}, acceptsProposals: true, backups: harness.BackupFolder}
+	if err := errors.Join(prepareTutorial(ctx, t.Cluster), os.MkdirAll(l.Shared(path.Base(harness.BackupFolder)), 0o700)); err != nil {
+		return fmt.Errorf("prepare the nodes: %w", err)
+	}
+	first := t.Node(1)
+	return harness.InTurn(
+		func() error { return withSystemctl(ctx, l, t.runReadme) },
+		func() error {
+			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"status"}, "Nothing is wrong", "Newest backup of one")
+		},
+		func() error { return t.Says(ctx, first, []string{"volume", "backup", "list", "--to", harness.BackupFolder}, "full") },
 	)
 }
 

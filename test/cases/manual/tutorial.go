@@ -29,6 +29,7 @@ type tutorial struct {
 	omissions []omission // for the next command
 	// acceptsProposals means that the reader presses Enter for all questions with a proposal, also for those that change something.
 	acceptsProposals bool
+	backups          string // the answer about their destination; empty: the proposal
 }
 
 // followTutorial runs the commands of docs/tutorial.md and compares their output with the page. It
@@ -42,7 +43,7 @@ func followTutorial(ctx context.Context, l *lab.Lab) error {
 	if err != nil {
 		return fmt.Errorf("docs/tutorial.md: %w", err)
 	}
-	t := &tutorial{Cluster: &harness.Cluster{Lab: l, Address: lab.ServiceAddress(1)}}
+	t := &tutorial{Cluster: &harness.Cluster{Lab: l, Address: lab.ServiceAddress(1)}, backups: "none"}
 	if err := prepareTutorial(ctx, t.Cluster); err != nil {
 		return fmt.Errorf("prepare the nodes: %w", err)
 	}
@@ -152,6 +153,8 @@ var machineNotices = regexp.MustCompile(`(?m)^(` +
 // remoteHeading is the line with which `keepone init` turns to another node.
 var remoteHeading = regexp.MustCompile(`(?m)^root@(\w+):$`)
 
+var backupKey = regexp.MustCompile(`AGE-SECRET-KEY-1\w+`)
+
 // answer returns what the reader types at a prompt. It accepts the proposal of any other prompt.
 func (t *tutorial) answer(screen, prompt string) string {
 	n := t.Node(1)
@@ -161,9 +164,11 @@ func (t *tutorial) answer(screen, prompt string) string {
 		}
 	}
 	question := strings.Join(strings.Fields(prompt), " ")
-	hasProposal := strings.Contains(question, "(yes or no)") || strings.Contains(question, "Destination of backups")
-	if t.acceptsProposals && hasProposal {
+	if t.acceptsProposals && strings.Contains(question, "(yes or no)") {
 		return ""
+	}
+	if key := backupKey.FindString(screen); key != "" && strings.HasSuffix(question, "characters of your copy:") {
+		return key[len(key)-6:]
 	}
 	bmc := n.BMC()
 	return harness.AnswerTo(prompt, []harness.Typed{
@@ -175,7 +180,7 @@ func (t *tutorial) answer(screen, prompt string) string {
 		{Prompt: "Ceph user client.keepone", Answer: ""},
 		{Prompt: "Bridge", Answer: "svc0"},
 		{Prompt: "Address of the front-end", Answer: t.Address},
-		{Prompt: "Destination of backups", Answer: "none"},
+		{Prompt: "Destination of backups", Answer: t.backups},
 		{Prompt: "Other nodes", Answer: "root@n2 root@n3"},
 		{Prompt: "Type yes", Answer: "yes"},
 	})
