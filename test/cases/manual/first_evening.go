@@ -51,7 +51,7 @@ func followReadme(ctx context.Context, l *lab.Lab) error {
 			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"vm", "list"}, "2 of 2 VMs are protected")
 		},
 		func() error {
-			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"volume", "snapshot", "list", harness.Service}, "hourly-")
+			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"volume", "snapshot", "list", harness.Service}, "daily-") // the first one also counts as hourly
 		},
 		func() error { return t.AwaitSaid(ctx, harness.FormLimit, first, []string{"status"}, "no backup") },
 		func() error { return hypervisorsCannotOpenVolume(ctx, l) },
@@ -73,7 +73,9 @@ func followReadmeWithBackups(ctx context.Context, l *lab.Lab) error {
 		func() error {
 			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"status"}, "Nothing is wrong", "Newest backup of one")
 		},
-		func() error { return t.Says(ctx, first, []string{"volume", "backup", "list", "--to", harness.BackupFolder}, "full") },
+		func() error {
+			return t.Says(ctx, first, []string{"volume", "backup", "list", "--to", harness.BackupFolder}, "full")
+		},
 	)
 }
 
