@@ -37,6 +37,7 @@ var webMethods = map[string]Role{
 	op.MethodConfig: never, op.MethodConfigCheck: never, op.MethodConfigApply: never, op.MethodToken: never, op.MethodLeave: never, op.MethodShutdown: never,
 	volume.MethodCreate: never, volume.MethodExport: never, volume.MethodBackup: never, volume.MethodGrow: never, op.MethodDoctor: never, op.MethodFenceCheck: never,
 	op.MethodAcceptCertificate: never, op.MethodFinalize: never, op.MethodCosts: never, volume.MethodTakeSnapshot: never, volume.MethodRollback: never,
+	volume.MethodBackupKey: never, volume.MethodPrepareBackups: never,
 	volume.MethodRehearse: never, volume.MethodUpgrade: never, opennebula.MethodReconcile: never, opennebula.MethodGuests: never,
 	MethodAddToken: never, MethodListTokens: never, MethodRevokeToken: never, MethodCA: never, Method: never,
 	pacemaker.MethodClaim: never, pacemaker.MethodWake: never, pacemaker.MethodHealth: never, pacemaker.MethodProbe: never, pacemaker.MethodPublish: never,
