@@ -23,7 +23,7 @@ func drainCommand(c *console.Console) *cobra.Command {
 		Short: "Move all services off a node, and keep them off",
 		Long: "Use it before you reboot or repair a node. The node remains a voting member, but runs no service until `keepone " +
 			"undrain NODE`. Its VMs stay there, unless you use --guests.\n\n" +
-			"With --guests, OpenNebula first disables the host and migrates its VMs, like `onehost flush`. If a VM can't migrate, " +
+			"With --guests, keepone first disables the host in OpenNebula and migrates its running VMs live. If a VM can't migrate, " +
 			"the command shows the reason and does not drain the node. `keepone undrain NODE` enables the host again.\n\n" +
 			"The command warns if other nodes are down, so that the cluster would lose its quorum without this one. On a terminal " +
 			"it then asks for confirmation.",
