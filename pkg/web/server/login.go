@@ -257,6 +257,9 @@ func (s *Server) endSession(r *http.Request) error {
 
 // refuseVisitor shows the login page, with the reason.
 func (s *Server) refuseVisitor(w http.ResponseWriter, r *http.Request, reason error) {
+	if api.IsRefused(reason) { // the session has ended on another node while its check was cached here
+		reason = notLoggedInError(sentence(reason.Error()))
+	}
 	status, problem := http.StatusServiceUnavailable, s.noAnswer(reason)
 	if why, ok := reason.(notLoggedInError); ok { //nolint:errorlint // check returns it unwrapped
 		status, problem = http.StatusUnauthorized, string(why)

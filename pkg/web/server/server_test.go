@@ -484,6 +484,16 @@ func TestLogOutOfOtherTabs(t *testing.T) {
 	}
 }
 
+// TestLogOutOnAnotherNode: a session whose check is still cached gets the reason, and no claim that keeponed is down.
+func TestLogOutOnAnotherNode(t *testing.T) {
+	s := newSite(t)
+	c := s.logIn("127.0.0.1", "ann")
+	s.daemon.change(func() { s.daemon.ended = []string{"ann.1"} })
+	if answer, text := s.ask(c, "/", nil); answer.StatusCode != http.StatusUnauthorized || !strings.Contains(text, "not valid") {
+		t.Errorf("after the logout: %s %s", answer.Status, text)
+	}
+}
+
 // TestSlowRequestsOfOneAddress: one address can't take the places of all others with requests that do not end.
 func TestSlowRequestsOfOneAddress(t *testing.T) {
 	s := newSite(t)
