@@ -24,7 +24,7 @@ func (n night) follows(node *lab.Node) func() error {
 // isLoggedOut opens the page of a node with the cookie that the browser still has for it.
 func (n night) isLoggedOut(node *lab.Node) func() error {
 	return func() error {
-		return harness.InTurn(n.Orders(browser.Order{Do: "open", In: n.of(node).URL + "/"}), n.Sees(browser.Has("#problem", "You have logged out")))
+		return harness.InTurn(n.Orders(browser.Order{Do: "open", In: n.of(node).URL + "/"}), n.Sees(browser.Has("#problem", "you have logged out")))
 	}
 }
 
@@ -34,7 +34,11 @@ func logoutEverywhere(ctx context.Context, n night) error {
 	first, second := n.holder, n.other
 	third := n.AnyUp(first, second)
 	logOutHere := func() error { return logOut(n.Visit) }
-	logIn := func(node *lab.Node) func() error { return func() error { return n.of(node).LogIn(n.token) } }
+	logIn := func(node *lab.Node) func() error {
+		return func() error {
+			return harness.InTurn(n.Orders(browser.Order{Do: "open", In: n.of(node).URL + "/"}), n.EntersToken(n.token))
+		}
+	}
 	others := []*lab.Node{first, third}
 	return harness.InTurn(
 		logIn(first), n.follows(second), logOutHere, n.isLoggedOut(first),

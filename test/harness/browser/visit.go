@@ -33,10 +33,19 @@ func (w Visit) LogIn(token string) error {
 	return harness.InTurn(
 		w.Orders(Order{Do: "window", Size: PhoneSize}, Order{Do: "open", In: w.URL + "/"}), w.IsAccessible,
 		w.Orders(Order{Do: "type", In: "#token", Text: "wrong"}, Order{Do: "click", In: "button.main"}),
-		w.Sees(`document.querySelector("[role=alert]")`), w.showsNoState,
-		w.Orders(Order{Do: "type", In: "#token", Text: token}, Order{Do: "click", In: "button.main"}),
-		w.Sees(`document.getElementById("live")`),
+		w.Sees(Has("#problem[role=alert]", "token is not valid")), w.showsNoState,
+		w.EntersToken(token),
 	)
+}
+
+// EntersToken logs in on the login page that is open.
+func (w Visit) EntersToken(token string) func() error {
+	return func() error {
+		return harness.InTurn(
+			w.Orders(Order{Do: "type", In: "#token", Text: token}, Order{Do: "click", In: "button.main"}),
+			w.Sees(`document.getElementById("live")`),
+		)
+	}
 }
 
 // showsNoState returns an error if the login page says anything about the cluster.
