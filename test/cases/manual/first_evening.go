@@ -63,7 +63,7 @@ func followReadme(ctx context.Context, l *lab.Lab) error {
 
 // followReadmeWithBackups names a directory when `keepone init` asks for one. A backup must follow without another command.
 func followReadmeWithBackups(ctx context.Context, l *lab.Lab) error {
-	t := &tutorial{Cluster: &harness.Cluster{Lab: l, Address: lab.ServiceAddress(1)}, acceptsProposals: true, backups: harness.BackupFolder}
+	t := &tutorial{Cluster: &harness.Cluster{Lab: l, Address: lab.ServiceAddress(1)}, backups: harness.BackupFolder}
 	if err := errors.Join(prepareTutorial(ctx, t.Cluster), os.MkdirAll(l.Shared(path.Base(harness.BackupFolder)), 0o700)); err != nil {
 		return fmt.Errorf("prepare the nodes: %w", err)
 	}
