@@ -227,6 +227,17 @@ func (t *tutorial) awaitUsage(ctx context.Context) error {
 	return t.AwaitSaid(ctx, harness.FormLimit, t.Node(1), []string{"status", "-o", "json"}, `"usedBytes"`)
 }
 
+// awaitProtection waits until the holder has read the VMs since the last change of the cluster.
+func (t *tutorial) awaitProtection(ctx context.Context) error {
+	return harness.Await(ctx, protectionTimeout, "a verdict on the VMs", func() error {
+		out, err := t.Keepone(ctx, t.Node(1), "status")
+		if strings.Contains(out, "VM protection is unknown") || out == "" {
+			return errors.Join(errors.New("the protection is unknown"), err)
+		}
+		return nil
+	})
+}
+
 // awaitHealthy waits until the front-end responds, the leader is another node than its holder, and
 // the status lists no problem.
 func (t *tutorial) awaitHealthy(ctx context.Context) error {
@@ -241,6 +252,10 @@ func (t *tutorial) awaitHealthy(ctx context.Context) error {
 		func() error { return t.AwaitCandidates(ctx, timeout) },
 		func() error { return t.AwaitSettled(ctx) },
 		func() error { return t.awaitUsage(ctx) },
+		func() error {
+			return t.AwaitSaid(ctx, protectionTimeout, t.Node(1), []string{"history", "--all"}, "keepone has set up OpenNebula")
+		},
+		func() error { return t.awaitProtection(ctx) },
 		func() error {
 			return harness.Await(ctx, timeout, "a status without problems", func() error {
 				s, err := t.Status(ctx, t.Node(1))
@@ -268,7 +283,7 @@ func (t *tutorial) cutPower(ctx context.Context, holder string) error {
 	}
 	// For a few seconds the status still shows the lost node's last report about its storage.
 	reportExpired := t.AwaitSaid(ctx, harness.FormLimit, t.Node(1), []string{"status", "-o", "json"}, `"storage": []`)
-	return errors.Join(reportExpired, t.AwaitCandidates(ctx, harness.FormLimit), t.awaitUsage(ctx))
+	return errors.Join(reportExpired, t.AwaitCandidates(ctx, harness.FormLimit), t.awaitUsage(ctx), t.awaitProtection(ctx))
 }
 
 // screenshot logs in to the web page with the tutorial's token, and saves NAME.png.
