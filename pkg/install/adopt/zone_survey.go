@@ -201,6 +201,9 @@ func (s survey) plan(named Front, service core.ServiceSpec, skipStores bool) (Fr
 	released := s.released(service, floating)
 	for _, m := range s.members {
 		m.front.floating, m.front.surveyed = floating, true
+		if m.front.hostsFailure != nil { // the servers share one list of hosts, and only the leader must respond with it
+			m.front.hosts, m.front.hostsFailure = leader.front.hosts, leader.front.hostsFailure
+		}
 		own := MakePlan(m.front, service, skipStores)
 		own.refuseMember(m, s.zone)
 		for _, refusal := range own.Refusals { // any server may be the leader at the switch
