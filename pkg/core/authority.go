@@ -81,7 +81,7 @@ func (s *State) reporter(c Command, by, leader NodeName) (node NodeName, report 
 	case RenewOperation:
 		return s.operationNodeOr(c.Token, by), true
 	case EndOperation:
-		return s.operationNodeOr(c.Token, by), true
+		return s.operationNodeOr(c.Token, by), by != leader // the leader ends an operation whose lease has expired
 	case AddEvent:
 		return c.Node, c.EventKind == EventVolume || c.EventKind == EventRepair
 	}

@@ -48,6 +48,7 @@ func (d *decider) applyRules() {
 	d.forgetRemovedMachines(TableOSDMarks)
 	d.updateHostShutdowns()
 	d.updateMaintenance()
+	d.endExpiredOperations()
 	for _, name := range d.s.ServiceNames() {
 		d.updateService(name)
 	}

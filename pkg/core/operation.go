@@ -123,6 +123,16 @@ func (s *State) runs(o Operation) bool {
 	return node.BootID == o.BootID && node.State != NodeFenced && s.Now.Sub(o.Renewed) < OperationLease
 }
 
+// endExpiredOperations ends the operations whose lease has expired. State.Now advances only with a command, so in a quiet
+// cluster the operation of a node that hangs would count as running forever.
+func (d *decider) endExpiredOperations() {
+	for _, o := range d.s.Operations {
+		if d.now.Sub(o.Renewed) >= OperationLease {
+			d.propose(EndOperation{Token: o.Token})
+		}
+	}
+}
+
 // RunningOperations returns the operations that are running on a service. Rollbacks, moves and drains are also derived
 // from the service's own state, because they continue without the node that requested them.
 func (s *State) RunningOperations(service ServiceName) []Operation {

@@ -3,6 +3,7 @@ package core
 import (
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -70,6 +71,21 @@ func TestLostOperation(t *testing.T) {
 		if len(s.Operations) != 1 || s.runsCommand("one") {
 			t.Errorf("%s: %+v", name, s.Operations)
 		}
+	}
+}
+
+func TestLeaderEndsAnExpiredOperation(t *testing.T) {
+	s := testState(t, begin(OperationBackup, "1", ""))
+	end := Command(EndOperation{Token: "1"})
+	isEnd := func(c Command) bool { return c.Kind() == end.Kind() }
+	if commands := Decide(s, online(s, "a"), s.Now.Add(OperationLease-time.Second)); slices.ContainsFunc(commands, isEnd) {
+		t.Errorf("within the lease: %v", commands)
+	}
+	if commands := Decide(s, online(s, "a"), s.Now.Add(OperationLease)); !slices.ContainsFunc(commands, isEnd) {
+		t.Errorf("after the lease: %v", commands)
+	}
+	if err := Authority(s, "a", "a", end); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -351,6 +351,22 @@ func TestUpgradeThatIsNotWrittenBack(t *testing.T) {
 	})
 }
 
+func TestExpiredOperationIsRecordedAgainWhileItsWorkContinues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := newWithVolume(t)
+		backup, err := s.Begin(t.Context(), "root", core.OperationBackup, "one", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer backup.End()
+		v.Apply(core.EndOperation{Token: backup.Token})
+		time.Sleep(time.Minute)
+		if !s.IsExcluded("one", core.OperationRestore) {
+			t.Error("a restore may begin during the backup")
+		}
+	})
+}
+
 // TestClaimAndUndoDuringBackup: a backup may take hours. What brings a front-end back does not wait for it.
 func TestClaimAndUndoDuringBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

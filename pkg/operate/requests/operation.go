@@ -50,7 +50,7 @@ func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, 
 		return Operation{}, err
 	}
 	renewing, cancel := clock.WithCancel(ctx)
-	join := clock.Go(renewing, func(ctx context.Context) { s.renew(ctx, order.Token) })
+	join := clock.Go(renewing, func(ctx context.Context) { s.renew(ctx, order) })
 	return Operation{Token: order.Token, End: func() {
 		cancel()
 		join()
@@ -69,11 +69,14 @@ func endsSoon(running core.Operation, next core.OperationKind) bool {
 	return running.Kind == core.OperationSnapshot || bothAdopt
 }
 
-// renew renews the operation until ctx is cancelled.
-func (s *Server) renew(ctx context.Context, token string) {
+// renew renews the operation until ctx is cancelled. An operation that has expired while this node was unreachable is
+// recorded again, because its work continues. The next renewal repeats what fails.
+func (s *Server) renew(ctx context.Context, operation core.BeginOperation) {
 	for clock.Pause(ctx, renewEvery) == nil {
 		attempt, cancel := clock.WithTimeout(ctx, renewEvery)
-		_, _ = s.Cluster.Propose(attempt, core.RenewOperation{Token: token}) // the next renewal follows soon
+		if _, err := s.Cluster.Propose(attempt, core.RenewOperation{Token: operation.Token}); errors.Is(err, core.ErrStale) {
+			_, _ = s.Cluster.Propose(attempt, operation)
+		}
 		cancel()
 	}
 }
