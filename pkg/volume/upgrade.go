@@ -145,7 +145,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	if _, err := s.takeSnapshotWithin(daemon, c, snapshotOrder{Service: request.Service, Name: result.Snapshot, Within: upgrade.Token}, func(string) {}); err != nil {
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
-	record := UnfinishedUpgrade{Operation: upgrade.Token, Snapshot: result.Snapshot, AutoRollback: request.AutoRollback}
+	record := UnfinishedUpgrade{Operation: upgrade.Token, Snapshot: result.Snapshot, AutoRollback: request.AutoRollback, Began: s.Cluster.State().Now}
 	if err := s.recordUpgrade(daemon, request.Service, record); err != nil {
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
@@ -157,7 +157,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	ran := s.runOf(request.Service)
 	exit, err := requests.AskCancellable[int](ctx, s.Server, c, holder, workCommand, commandOrder{request.Service, request.Command}, send)
 	if api.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
-		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
+		_ = s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
 	outcome := upgradeOutcome{}
@@ -169,7 +169,9 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 		outcome = upgradeOutcome{failure: fmt.Sprintf("the command failed with exit code %d", exit), needsRollback: true}
 	default:
 		record.Applied = true
-		s.updateUpgrade(daemon, request.Service, upgrade.Token, &record)
+		if err := s.keepUpgrade(daemon, request.Service, record); errors.Is(err, errTakenOver) {
+			return Upgraded{}, err
+		}
 		outcome = s.restartUpgraded(daemon, c, request.Service, ran, upgrade.Token, send)
 	}
 	if outcome.failure == "" && known {
@@ -186,21 +188,27 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: s.Node, Reason: fmt.Sprintf(
 		"upgrade by a command in the container, requested by %s on %s: %s. Snapshot %s contains the previous state", c.Name, s.Node, text, result.Snapshot)})
 	if result.Failure == "" {
-		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
+		_ = s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 		return result, nil
 	}
 	record.Applied = !outcome.needsRollback
 	record.Reported = true
-	s.updateUpgrade(daemon, request.Service, upgrade.Token, &record)
-	if outcome.needsRollback && request.AutoRollback {
+	err = s.keepUpgrade(daemon, request.Service, record)
+	if errors.Is(err, errTakenOver) {
+		return Upgraded{}, fmt.Errorf("the upgrade failed: %s; %w", result.Failure, err)
+	}
+	if !outcome.needsRollback || !request.AutoRollback {
+		return result, nil
+	}
+	if err == nil {
 		progress.Say(fmt.Sprintf("the upgrade failed: %s; roll back", result.Failure))
 		result.Saved, err = s.rollBackUpgrade(daemon, c, request.Service, result.Snapshot, upgrade.Token, send)
-		if err != nil {
-			result.NotRolledBack = s.explainNoRollback(err)
-			return result, nil
-		}
-		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 	}
+	if err != nil {
+		result.NotRolledBack = s.explainNoRollback(err)
+		return result, nil
+	}
+	_ = s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 	return result, nil
 }
 

@@ -2,7 +2,10 @@ package volume
 
 import (
 	"context"
+	"errors"
+	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -17,6 +20,8 @@ type UnfinishedUpgrade struct {
 	Operation    string // token of its core.Operation
 	Snapshot     string // contains the volume as it was before the command
 	AutoRollback bool   `json:",omitempty"`
+	// Began is when the row was created. A row of 0.5.0 lacks it.
+	Began core.Time `json:",omitempty"`
 	// Applied means that the command has succeeded, and that no start has failed since.
 	Applied bool `json:",omitempty"`
 	// Reported means that the history contains the failure of the upgrade.
@@ -38,23 +43,46 @@ func (s *Server) recordUpgrade(ctx context.Context, service core.ServiceName, up
 	})
 }
 
-// updateUpgrade changes the row of an upgrade, or removes it if next is nil. It never recreates a row that the leader has
-// dealt with. A failure is only logged, because the leader removes the row later.
-func (s *Server) updateUpgrade(ctx context.Context, service core.ServiceName, operation string, next *UnfinishedUpgrade) {
+// errTakenOver means that the leader has dealt with an upgrade, because the operation had expired.
+var errTakenOver = errors.New("this node was unreachable during the upgrade, so the leader has taken it over: `keepone history` shows whether it was rolled back")
+
+// updateUpgrade changes the row of an upgrade, or removes it if next is nil. It returns errTakenOver, and changes nothing, if the
+// leader has dealt with the row. Other failures are logged, and the leader removes the row later.
+func (s *Server) updateUpgrade(ctx context.Context, service core.ServiceName, operation string, next *UnfinishedUpgrade) error {
 	if s.Cluster.State().Level < core.LevelUnfinishedUpgrades {
-		return
+		return nil
 	}
+	isTakenOver := false
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		row, has := UnfinishedUpgrades.Get(state, string(service))
+		isTakenOver = !has || row.Value.Operation != operation || row.Value.TakenOver
 		switch {
-		case !has || row.Value.Operation != operation:
+		case isTakenOver:
 			return nil, nil
 		case next == nil:
 			return UnfinishedUpgrades.Remove(state, string(service)), nil
 		}
 		return UnfinishedUpgrades.Put(state, string(service), *next)
 	})
+	if isTakenOver {
+		return errTakenOver
+	}
 	if err != nil {
 		s.Log.Warn("the progress of an upgrade was not recorded", "service", string(service), "err", err)
+	}
+	return err
+}
+
+// keepUpgrade changes the row of an upgrade, and retries while the cluster elects a leader. I8: only after it has succeeded may
+// this node roll back, because the leader may have rolled back hours ago, while this node hung.
+func (s *Server) keepUpgrade(ctx context.Context, service core.ServiceName, record UnfinishedUpgrade) error {
+	for began := clock.Now(ctx); ; {
+		err := s.updateUpgrade(ctx, service, record.Operation, &record)
+		if err == nil || errors.Is(err, errTakenOver) || clock.Since(ctx, began) >= lostHolderTimeout {
+			return err
+		}
+		if err := clock.Pause(ctx, time.Second); err != nil {
+			return err
+		}
 	}
 }

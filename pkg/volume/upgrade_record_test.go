@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -50,6 +51,31 @@ func TestRecordOfAnUpgrade(t *testing.T) {
 				t.Errorf("%s: %q", name, result.NotRolledBack)
 			}
 		})
+	}
+}
+
+// The node hangs during the command. When it continues, users have worked with what the leader has rolled back.
+func TestUpgradeThatTheLeaderHasTakenOverIsLeftAlone(t *testing.T) {
+	for _, exit := range []int{0, 1} {
+		for _, isClosed := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				s, v := newWithVolume(t)
+				_, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+					state := v.State()
+					row, _ := v.unfinished()
+					row.TakenOver = true
+					change, _ := UnfinishedUpgrades.Put(&state, "one", row)
+					if isClosed {
+						change = UnfinishedUpgrades.Remove(&state, "one")
+					}
+					v.Apply(change)
+					return exit, nil
+				})
+				if requests := v.State().Requests; !errors.Is(err, errTakenOver) || len(requests) > 0 {
+					t.Errorf("exit code %d, row removed: %t: %v, requests %+v", exit, isClosed, err, requests)
+				}
+			})
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package power
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -60,12 +61,22 @@ func upgradeRunBy(state *core.State, node core.NodeName) string {
 	return ""
 }
 
-// isRolledBack reports whether a rollback has succeeded since the upgrade.
+// rollbacks returns the rollbacks that were requested since the upgrade began. I8: the last change of the row is no measure,
+// because a node that was paused can change the row after the leader has rolled back. Consecutive commands can have the same time.
+func (u upgrade) rollbacks(state *core.State) []core.Request {
+	began := cmp.Or(u.Began, u.changed)
+	var all []core.Request
+	for _, r := range state.Requests {
+		if r.Kind == core.RequestRollback && r.Service == u.service && r.At >= began {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// isRolledBack reports whether a rollback has succeeded since the upgrade began.
 func (u upgrade) isRolledBack(state *core.State) bool {
-	return slices.ContainsFunc(state.Requests, func(r core.Request) bool {
-		isRollback := r.Kind == core.RequestRollback && r.Service == u.service
-		return isRollback && r.At > u.changed && r.State == core.RequestDone
-	})
+	return slices.ContainsFunc(u.rollbacks(state), func(r core.Request) bool { return r.State == core.RequestDone })
 }
 
 // failsToStart reports whether the service has failed repeatedly since the upgrade.
@@ -173,9 +184,7 @@ func hasAbandonedUpgrade(state *core.State) bool { return len(abandonedUpgrades(
 // the failure, and not while an operator is at work, because a rollback also undoes what users have done since.
 func (u upgrade) awaitsTakeOver(state *core.State, now time.Time) bool {
 	hasFailedUnnoticed := u.AutoRollback && !u.Applied && !u.Reported
-	wasTried := slices.ContainsFunc(state.Requests, func(r core.Request) bool {
-		return r.Kind == core.RequestRollback && r.Service == u.service && r.At > u.changed
-	})
+	wasTried := len(u.rollbacks(state)) > 0
 	isLeftToOperator := state.Maintenance.On || state.Services[u.service].Stopped
 	window := undoWindow
 	if !u.TakenOver {

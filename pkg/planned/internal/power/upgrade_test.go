@@ -151,6 +151,18 @@ func TestWhatTheStartDoesWithAnUpgrade(t *testing.T) {
 				core.Request{Kind: core.RequestRollback, Service: "two", At: later, State: core.RequestDone})
 			s.stop()
 		}, rollsBack, ""},
+		{"its node has reported the failure after the rollback", auto, func(s *upgradeSite) {
+			began := s.Has.Now
+			s.requestRollback()
+			s.answerRollback(core.RequestDone)
+			s.record(volume.UnfinishedUpgrade{Operation: "token", Snapshot: "before", AutoRollback: true, Began: began, Reported: true})
+			s.stop()
+		}, goesOn, "which is rolled back"},
+		{"rolled back at the time of the row's change", auto, func(s *upgradeSite) {
+			rollback := core.Request{Kind: core.RequestRollback, Service: "one", At: s.Has.Now, State: core.RequestDone}
+			s.Has.Requests = append(s.Has.Requests, rollback)
+			s.stop()
+		}, goesOn, "which is rolled back"},
 		{"applied, not started", applied, func(s *upgradeSite) { s.failStarts(time.Second, time.Second); s.stop() }, goesOn, ""},
 		{"applied, starting", applied, func(s *upgradeSite) { s.failStarts(-time.Minute, time.Second) }, goesOn, ""},
 		{"applied, between holders", applied, func(s *upgradeSite) { s.edit(func(svc *core.Service) { svc.Grant = nil }) }, goesOn, ""},
