@@ -74,6 +74,8 @@ func formSAN(ctx context.Context, t *lab.T) (any, error) {
 // connect exports the LUN, and logs each node in to both addresses of the target.
 func (s *san) connect() error {
 	setup := fmt.Sprintf("/backstores/block create one /dev/mapper/back\n/iscsi create %[1]s\ncd /iscsi/%[1]s/tpg1\nluns/ create /backstores/block/one\n", targetName)
+	// A target that listens on all addresses would prevent the adoption of the front-end on its machine.
+	setup += fmt.Sprintf("portals/ delete 0.0.0.0 3260\nportals/ create %s\nportals/ create %s\n", s.target.Address(0), s.target.Address(1))
 	for _, n := range s.Nodes() {
 		setup += "acls/ create iqn.2026-01.test.lab:" + n.Name + "\n"
 	}

@@ -62,6 +62,7 @@ func firstEvening(ctx context.Context, c *harness.Cluster, more ...harness.Typed
 	}
 	screen, err := typeAtTerminal(ctx, c, first, "keepone init", append([]harness.Typed{
 		{Prompt: "Address of the front-end", Answer: lab.ServiceAddress(1)},
+		{Prompt: "Destination of backups", Answer: "none"},
 		{Prompt: "Type yes", Answer: "yes"},
 		{Prompt: "continue connecting", Answer: "yes"},
 		{Prompt: "Other nodes", Answer: "root@" + c.Node(2).Address(0) + " root@" + c.Node(3).Address(0)},
