@@ -9,9 +9,7 @@ func TestEventIsRecognisedByKindAndReason(t *testing.T) {
 		kind          EventKind
 		reason, other string
 	}{
-		"drill":         {Event.IsDrill, EventRequest, "failover requested by op" + DrillSuffix, "failover requested by op"},
-		"restore drill": {Event.IsRestoreDrill, EventVolume, RestoreDrill + " passed", "volume created"},
-		"guests down":   {Event.LeavesGuestsDown, EventGuests, "1 of 2 run again. No host has room", "2 run again"},
+		"drill": {Event.IsDrill, EventRequest, "failover requested by op" + DrillSuffix, "failover requested by op"},
 	} {
 		if !c.is(Event{Kind: c.kind, Reason: c.reason}) {
 			t.Errorf("%s is not recognised", name)

@@ -12,8 +12,6 @@ type SignsOfLife struct {
 	Power    string        // response of its BMC: on, off, or an error; empty: not read yet
 	Watches  []ServiceName // services whose image still has a watcher on the node
 	Corosync bool          // corosync counts the node as a member
-	// Deprecated: CephWaits is neither set nor read.
-	CephWaits bool `json:",omitempty"`
 	// Impact is Ceph's newest response about a node for which NeedsImpact is true, and ImpactAt its time.
 	Impact   *Impact `json:",omitempty"`
 	ImpactAt Time    `json:",omitempty"`

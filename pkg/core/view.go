@@ -73,8 +73,6 @@ type NodeView struct {
 	// services of which nothing has run there for longer than a stop takes, in its newest heartbeat
 	Contained   []ServiceName
 	SignsOfLife SignsOfLife // other observations while it is silent
-	// Deprecated: NoGuests is neither set nor read.
-	NoGuests bool `json:",omitempty"`
 	// bmc-off proof for this boot, read since it fell silent; nil: none
 	OffProof *Proof
 	Report   *Report // the newest report of its daemon; nil: none or too old
@@ -174,8 +172,6 @@ type Report struct {
 	Caches map[ServiceName]Cache `json:",omitempty"`
 	// Uplinks has the node's connection to the network of each service that it may run.
 	Uplinks map[ServiceName]Uplink `json:",omitempty"`
-	// Deprecated: NoGuests is neither set nor read.
-	NoGuests bool `json:",omitempty"`
 	// ManagerUptime is the time since Pacemaker started in this boot. 0: it has not started, it does not manage the
 	// cluster, or an older version does not report it.
 	ManagerUptime time.Duration `json:",omitempty"`

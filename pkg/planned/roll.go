@@ -83,7 +83,7 @@ type Evacuation struct {
 // and the loss of any other such field is harmless.
 type Roll struct {
 	StartRoll
-	Away
+	Evacuation
 	ID     string
 	By     string
 	Done   []core.NodeName `json:",omitempty"`

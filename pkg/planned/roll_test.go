@@ -51,7 +51,7 @@ func TestFrontEndIsRolledLast(t *testing.T) {
 }
 
 func TestIsBusy(t *testing.T) {
-	r := Roll{Away: Evacuation{Node: "n1", Boot: "b1"}, Begun: true}
+	r := Roll{Evacuation: Evacuation{Node: "n1", Boot: "b1"}, Begun: true}
 	finished, waiting := r, r
 	finished.Result = &Result{}
 	waiting.Begun = false
@@ -76,7 +76,7 @@ func wantOutput(t *testing.T, name, got, want string) {
 }
 
 func TestPlanText(t *testing.T) {
-	plan := Roll{Away: Evacuation{Node: "n2"}, Left: []core.NodeName{"n1"}}
+	plan := Roll{Evacuation: Evacuation{Node: "n2"}, Left: []core.NodeName{"n1"}}
 	took := map[core.NodeName]map[Step]float64{"n2": {StepReboot: 95}}
 	forecast := &Forecast{
 		VMs: []VMForecast{
@@ -140,7 +140,7 @@ A note.
 // rollIn returns a roll at its second node.
 func rollIn(state RollState) Roll {
 	r := Roll{
-		StartRoll: StartRoll{Command: []string{"sh", "-c", "a; b"}}, Away: Evacuation{Node: "n3", Step: StepReboot, Waits: "the node is not back"},
+		StartRoll: StartRoll{Command: []string{"sh", "-c", "a; b"}}, Evacuation: Evacuation{Node: "n3", Step: StepReboot, Waits: "the node is not back"},
 		ID: "id", By: "root on n1", Done: []core.NodeName{"n2"}, Left: []core.NodeName{"n1"}, Rebooted: []core.NodeName{"n2"},
 		StoppedVMs: map[core.ServiceName][]int{"one": {9, 7}}, Took: map[core.NodeName]map[Step]float64{"n2": {StepReboot: 95}},
 	}

@@ -42,15 +42,11 @@ type OSDs struct {
 	Clients []string `json:",omitempty"`
 	// MarkSilentDown marks them down, but not dead, unless one of them responds. The result has only those that were marked.
 	MarkSilentDown bool `json:",omitempty"`
-	// Probe changes nothing. It checks whether the machine's monitors and OSDs respond, see Up.Hang.
-	Probe bool `json:",omitempty"`
 }
 
 // Up is the result of OSDs.
 type Up struct {
 	OSDs []string // those that were up
-	// Hang means that Ceph counts on a monitor or OSD of the machine, and that none of them responds.
-	Hang bool `json:",omitempty"`
 }
 
 // Survey queries where Ceph's daemons and the volumes' data are, and the key's permissions.

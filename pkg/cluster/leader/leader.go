@@ -73,8 +73,6 @@ type Config struct {
 	// Impact returns whether the VMs of a silent holder work, and whether Ceph needs the node. Nil: there are no VMs, and
 	// Ceph does not run on the nodes.
 	Impact func(context.Context, core.State, core.NodeName) core.Impact
-	// Deprecated: CephWaits is never called.
-	CephWaits func(context.Context, core.State, core.NodeName) bool
 	// LeaseEnds returns the ends of leases that nodes reported. Nil: none.
 	LeaseEnds func() []core.LeaseEnd
 	// CorosyncQuorate returns whether corosync's partition here is quorate. Nil: not known.

@@ -182,7 +182,7 @@ func TestSockets(t *testing.T) {
 		}
 	}
 	want := []string{filepath.Join(run, "ceph-mon.n1.asok"), filepath.Join(run, "11111111-2222/ceph-mon.n1.asok")}
-	if got := Sockets(run); !slices.Equal(got, want) {
+	if got := socketsIn(run, monitorSockets); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }

@@ -35,9 +35,6 @@ func socketsBelow(root, name string) []string {
 	return all
 }
 
-// Sockets returns the admin sockets of the monitors in one folder, such as /run/ceph.
-func Sockets(run string) []string { return socketsIn(run, monitorSockets) }
-
 // socketsIn also searches the subfolders, because cephadm has one for each cluster.
 func socketsIn(run, name string) []string {
 	var all []string

@@ -43,14 +43,6 @@ func IsUnused(runDir string) bool {
 	return hasNoStatusFile(filepath.Join(runDir, "qemu"))
 }
 
-// RunsNothing reports whether libvirt is known to run no domain on this machine. It only lists directories, so it is cheap, and
-// works while libvirt's daemon hangs.
-//
-// Deprecated: keepone treats a silent machine alike with and without VMs, and does not call this function.
-func RunsNothing(runDir string) bool {
-	return hasNoStatusFile(filepath.Join(runDir, "qemu")) && hasNoStatusFile(filepath.Join(runDir, "lxc"))
-}
-
 // hasNoStatusFile reports whether a driver of libvirt runs no domain. Each domain that runs has a status file, from which a
 // daemon that starts takes it over.
 func hasNoStatusFile(dir string) bool {

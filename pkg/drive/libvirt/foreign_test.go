@@ -41,22 +41,3 @@ func TestLibvirtIsUnusedWithoutSocketAndDomains(t *testing.T) {
 		}
 	}
 }
-
-func TestRunsNothing(t *testing.T) {
-	for file, want := range map[string]bool{
-		"libvirt-sock-ro": true,
-		"qemu/driver.pid": true,
-		"qemu/one-7.xml":  false,
-		"lxc/other.xml":   false,
-		"qemu":            false, // can't be read as a directory
-	} {
-		dir := t.TempDir()
-		path := filepath.Join(dir, file)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
-			t.Fatal(err)
-		}
-		if got := RunsNothing(dir); got != want {
-			t.Errorf("with %s: %t", file, got)
-		}
-	}
-}

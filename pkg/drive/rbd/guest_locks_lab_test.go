@@ -8,7 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 )
@@ -44,14 +43,5 @@ func TestGuestLocksOfOneMachine(t *testing.T) {
 	}
 	if got, err := c.GuestLocksAt(pausedContext{t.Context()}, cephtest.Pool, []netip.Addr{lost}); err == nil {
 		t.Errorf("found %v after the deadline", got)
-	}
-}
-
-func TestDaemonsThatRespondDoNotHang(t *testing.T) {
-	for _, at := range []string{"127.0.0.1", "127.0.8.3"} {
-		found, err := control(t, "ha").OSDsUp(storage.OSDs{At: []netip.Addr{netip.MustParseAddr(at)}, Probe: true})
-		if err != nil || found.Hang {
-			t.Errorf("%s: %+v, %v", at, found, err)
-		}
 	}
 }

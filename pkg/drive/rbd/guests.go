@@ -16,18 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// LockOwners returns the clients that have the exclusive lock of a virtual machine's disk, POOL/IMAGE. It needs
-// only the permission to read.
-func (c *Conn) LockOwners(image string) ([]string, error) {
-	pool, name, _ := strings.Cut(image, "/")
-	ioctx, err := c.pool(core.VolumeSpec{Pool: pool})
-	if err != nil {
-		return nil, err
-	}
-	return c.lockOwnersIn(ioctx, pool, name)
-}
-
-// AllLockOwners is LockOwners for many images at the same time. With an error it returns the owners that it has found.
+// AllLockOwners returns the clients that have the exclusive locks of VMs' disks, each named POOL/IMAGE. It needs only the
+// permission to read. With an error it returns the owners that it has found.
 func (c *Conn) AllLockOwners(names []string) (map[string][]string, error) {
 	var images []*guestImage
 	var failed error

@@ -32,8 +32,6 @@ func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case r.Probe:
-		return c.probeDaemons(r.At, osds)
 	case r.MarkDown:
 		err = c.markDead(osds, r.Clients)
 	case r.MarkSilentDown && ceph.AnyResponds(context.Background(), osds.listening):
@@ -45,20 +43,6 @@ func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 		return nil, err
 	}
 	return &storage.Up{OSDs: osds.up}, nil
-}
-
-// probeDaemons checks whether the daemons respond that Ceph counts on at a machine's addresses.
-func (c *Conn) probeDaemons(at []netip.Addr, osds machineOSDs) (*storage.Up, error) {
-	monitors, err := c.monsAt(at)
-	if err != nil {
-		return nil, err
-	}
-	listening := osds.listening
-	if len(monitors) > 0 {
-		listening = slices.Concat(listening, ceph.MonitorEndpoints(at))
-	}
-	hang := len(listening) > 0 && !ceph.AnyResponds(context.Background(), listening)
-	return &storage.Up{OSDs: osds.up, Hang: hang}, nil
 }
 
 // markDead marks a machine's OSDs down and dead. The blocklist entries are sent at the same time, so that they share the commit.

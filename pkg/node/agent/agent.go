@@ -144,11 +144,6 @@ type Config struct {
 	FindWork     FindWork                                     // nil: an operator's work is not detected
 	Shares       Shares                                       // nil: services have no shares
 	Log          *slog.Logger
-
-	// BusyUnit is used if PendingUnit is nil.
-	//
-	// Deprecated: use PendingUnit.
-	BusyUnit BusyUnit
 }
 
 // Paths are the directories and files of services on this node.
@@ -168,9 +163,6 @@ type Agent struct {
 
 // New returns an agent. Run starts it.
 func New(cfg Config) *Agent {
-	if cfg.PendingUnit == nil {
-		cfg.PendingUnit = cfg.BusyUnit.typed()
-	}
 	return &Agent{cfg: cfg, runners: map[core.ServiceName]*runner{}}
 }
 

@@ -71,23 +71,15 @@ func (c *Containers) ExecAs(ctx context.Context, service core.ServiceName, uid, 
 	return runHelper(ctx, helper, in)
 }
 
-// lowPriority is the nice value of ExecLowPriority. OpenNebula's drivers have 19, so they don't delay such a command.
+// lowPriority is the nice value of StreamLowPriority. OpenNebula's drivers have 19, so they don't delay such a command.
 const lowPriority = 15
 
-// ExecLowPriority is like ExecAs for root and without an input, but the command and its helper yield the CPU to the caller.
-func (c *Containers) ExecLowPriority(ctx context.Context, service core.ServiceName, argv []string) (int, string, error) {
-	return runHelper(ctx, c.enterLowPriority(service, argv), nil)
-}
-
-// StreamLowPriority is like ExecLowPriority, but it has an input, and writes the output as it arrives.
+// StreamLowPriority runs a command as root, and writes the output as it arrives. The command and its helper yield the CPU
+// to the caller.
 func (c *Containers) StreamLowPriority(ctx context.Context, service core.ServiceName, argv []string, in io.Reader, out io.Writer) error {
-	return drive.Stream(ctx, in, out, c.enterLowPriority(service, argv)...)
-}
-
-func (c *Containers) enterLowPriority(service core.ServiceName, argv []string) []string {
 	// The helper can't lower its own priority soon enough, because most of its work is to load its libraries.
 	nice := []string{"nice", "-n", strconv.Itoa(lowPriority)}
-	return append(nice, c.enter(c.Dir(service), argv, "--streamed")...)
+	return drive.Stream(ctx, in, out, append(nice, c.enter(c.Dir(service), argv, "--streamed")...)...)
 }
 
 // runHelper runs a command line that enters a container, and returns the exit code and output of the command inside.

@@ -23,7 +23,9 @@ func TestExecLowPriority(t *testing.T) {
 	}
 	c := &Containers{Binary: helper}
 	usual := niceValue(c.ExecAs(t.Context(), "one", 0, 0, []string{"true"}, nil))
-	low := niceValue(c.ExecLowPriority(t.Context(), "one", []string{"true"}))
+	var out strings.Builder
+	_ = c.StreamLowPriority(t.Context(), "one", []string{"true"}, nil, &out) // the helper exits with 3
+	low := niceValue(3, out.String(), nil)
 	const highest = 19
 	if want := min(usual+lowPriority, highest); low != want {
 		t.Errorf("the helper has the nice value %d, expected %d", low, want)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -21,11 +20,8 @@ type day struct {
 
 type dayEvent struct {
 	report.Event
-	Time    string
-	Urgency urgency // no template uses it, but it is a part of the released Go API
+	Time string
 }
-
-var toneUrgencies = map[event.Tone]urgency{event.Bad: urgencyNow, event.Notable: urgencyWait, event.Neutral: urgencyWait, event.Good: urgencyNone}
 
 // Newest returns the newest events, whether they belong to an incident or not.
 func (v View) Newest() []day { return v.days(0, shownEvents) }
@@ -48,7 +44,7 @@ func (v View) days(from, to int) []day {
 }
 
 func (v View) dayEvent(e report.Event) dayEvent {
-	return dayEvent{e, e.Stored.Wall.In(v.Now.Location()).Format("15:04:05"), toneUrgencies[e.Tone()]}
+	return dayEvent{e, e.Stored.Wall.In(v.Now.Location()).Format("15:04:05")}
 }
 
 // eventWithID returns an event of the history. It returns false if there is none.

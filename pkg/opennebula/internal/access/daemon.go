@@ -52,8 +52,6 @@ type FrontEnds struct {
 	Client func(core.ServiceSpec, core.ProbeSpec) (*oned.Client, error)
 	// Run runs a command in the container of a service.
 	Run func(ctx context.Context, service core.ServiceName, as oned.User, argv []string, in io.Reader) (code int, output string, err error)
-	// Deprecated: RunLowPriority is not called. Set StreamLowPriority.
-	RunLowPriority func(ctx context.Context, service core.ServiceName, argv []string) (code int, output string, err error)
 	// StreamLowPriority is like Run for root, with a low CPU priority. It writes the output as it arrives. It may be nil.
 	StreamLowPriority func(ctx context.Context, service core.ServiceName, argv []string, in io.Reader, out io.Writer) error
 	// Program returns the keepone-host of this node, which runs in the container.

@@ -53,7 +53,7 @@ func (l *leader) getsMains(charge int) {
 }
 
 func (l *leader) rolls(node core.NodeName) {
-	command, err := planned.RollTable.Put(&l.Has, planned.Key, planned.Roll{ID: "1", Away: planned.Evacuation{Node: node, Step: planned.StepDrain}})
+	command, err := planned.RollTable.Put(&l.Has, planned.Key, planned.Roll{ID: "1", Evacuation: planned.Evacuation{Node: node, Step: planned.StepDrain}})
 	if err == nil {
 		_, err = l.Propose(l.t.Context(), command)
 	}

@@ -144,7 +144,7 @@ func (p *poll) finishStep() {
 }
 
 func (p *poll) beginStep(name planned.Step) {
-	evacuation.Advance(&p.roll.Away, name, p.now)
+	evacuation.Advance(&p.roll.Evacuation, name, p.now)
 	p.roll.Boot = p.boot()
 	p.roll.Begun = false
 	p.roll.Result = nil
@@ -169,7 +169,7 @@ func (p *poll) finishNode() {
 	}
 	p.event = event.New(event.RollNodeDone, string(r.Node)+" is rolled", fmt.Sprintf("%d of %d", len(r.Done), len(r.Done)+len(left)))
 	p.event.Node = r.Node
-	r.Away = planned.Evacuation{Node: left[0], Step: planned.StepCheck, Since: p.now}
+	r.Evacuation = planned.Evacuation{Node: left[0], Step: planned.StepCheck, Since: p.now}
 	r.Left = left[1:]
 }
 

@@ -104,12 +104,12 @@ func (c *Controller) plan(ctx context.Context, ask planned.StartRoll) (planned.R
 		}
 	}
 	return planned.Roll{
-		StartRoll: ask,
-		Away:      planned.Evacuation{Node: order[0], Step: planned.StepCheck},
-		Left:      order[1:],
-		Before:    baseline,
-		Took:      planned.CurrentRoll(&state).Took,
-		Forecast:  c.forecast(ctx, now, ask, order),
+		StartRoll:  ask,
+		Evacuation: planned.Evacuation{Node: order[0], Step: planned.StepCheck},
+		Left:       order[1:],
+		Before:     baseline,
+		Took:       planned.CurrentRoll(&state).Took,
+		Forecast:   c.forecast(ctx, now, ask, order),
 	}, nil
 }
 

@@ -80,7 +80,7 @@ func (p *poll) check(ctx context.Context) step.Result {
 	if result := p.mayLeave(ctx); !result.IsDone() {
 		return result
 	}
-	return evacuation.Prepare(ctx, p.Daemon, p.state, &p.roll.Away)
+	return evacuation.Prepare(ctx, p.Daemon, p.state, &p.roll.Evacuation)
 }
 
 func (p *poll) setNoOut(ctx context.Context) step.Result {
@@ -124,7 +124,7 @@ func (p *poll) drain(ctx context.Context) step.Result {
 }
 
 func (p *poll) leave(ctx context.Context) step.Result {
-	return evacuation.Leave(ctx, p.Daemon, p.state, p.roll.Away, p.actor())
+	return evacuation.Leave(ctx, p.Daemon, p.state, p.roll.Evacuation, p.actor())
 }
 
 func (p *poll) needsCommand() bool { return len(p.roll.Command) > 0 && !p.roll.CommandDone }
@@ -200,7 +200,7 @@ func (p *poll) undrain(ctx context.Context) step.Result {
 
 // returnNode undoes the evacuation, and waits until OpenNebula uses the host again.
 func (p *poll) returnNode(ctx context.Context) step.Result {
-	if result := evacuation.Undo(ctx, p.Daemon, p.state, &p.roll.Away, p.actor()); !result.IsDone() {
+	if result := evacuation.Undo(ctx, p.Daemon, p.state, &p.roll.Evacuation, p.actor()); !result.IsDone() {
 		return result
 	}
 	return evacuation.ReturnHost(ctx, p.Daemon, p.state, p.roll.Node)
