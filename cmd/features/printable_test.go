@@ -9,6 +9,7 @@ import (
 	"testing"
 	"unicode"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -50,9 +51,9 @@ func TestTextIsPrintable(t *testing.T) {
 	pacemaker.FactsOf.Set(&snapshot.Facts.Extra, &pacemaker.Facts{
 		DC: "b", Corosync: &pacemaker.Corosync{Members: []string{"a"}}, Resources: []pacemaker.ResourceFacts{{ID: "rbd-front", Role: "Promoted", Nodes: []string{"a"}}},
 	})
-	status := report.NewStatus(snapshot, Views)
-	status.Problems = append(status.Problems, report.NewStatus(reporttest.Lost(), Views).Problems...)
-	status.Requests = append(status.Requests, report.Request{What: "drain"})
+	status := diagnosis.NewStatus(snapshot, Views)
+	status.Problems = append(status.Problems, diagnosis.NewStatus(reporttest.Lost(), Views).Problems...)
+	status.Requests = append(status.Requests, diagnosis.Request{What: "drain"})
 	taint(reflect.ValueOf(&status).Elem())
 	var plain, colour bytes.Buffer
 	if err := report.StatusText(&plain, status, terminal.Style{}); err != nil {
@@ -77,8 +78,8 @@ func TestTextIsPrintable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var back []report.Problem
-	if err := json.Unmarshal(b, &back); err != nil || !slices.EqualFunc(back, status.Problems, func(a, b report.Problem) bool { return a.Text == b.Text && a.Next == b.Next }) {
+	var back []diagnosis.Problem
+	if err := json.Unmarshal(b, &back); err != nil || !slices.EqualFunc(back, status.Problems, func(a, b diagnosis.Problem) bool { return a.Text == b.Text && a.Next == b.Next }) {
 		t.Errorf("JSON changes the text: %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -86,8 +87,8 @@ func TestCommentsNameEveryValue(t *testing.T) {
 		t.Fatalf("only %d kinds of event found", len(kinds))
 	}
 	for comment, values := range map[string][]string{
-		s.fieldComment(reflect.TypeFor[report.Event](), "Kind"):    kinds,
-		s.fieldComment(reflect.TypeFor[report.Service](), "State"): report.ServiceStates,
+		s.fieldComment(reflect.TypeFor[report.Event](), "Kind"):       kinds,
+		s.fieldComment(reflect.TypeFor[diagnosis.Service](), "State"): diagnosis.ServiceStates,
 	} {
 		for _, value := range values {
 			if !strings.Contains(comment, `"`+value+`"`) {
@@ -161,7 +162,7 @@ func (s *source) objectSchema(of reflect.Type) *schema {
 		property.Description = description(field.Name, s.fieldComment(of, field.Name))
 		if name == "schema" {
 			property.Description = "The version of the format"
-			property.Const = report.Schema
+			property.Const = diagnosis.Schema
 		}
 		if !strings.Contains(options, "omit") {
 			object.Required = append(object.Required, name)
@@ -186,13 +187,13 @@ func (s *source) objectSchema(of reflect.Type) *schema {
 }
 
 // featureMembers returns the optional fields that the features add to a type.
-func featureMembers(of reflect.Type) []report.Member {
-	var members []report.Member
+func featureMembers(of reflect.Type) []diagnosis.Member {
+	var members []diagnosis.Member
 	for _, feature := range Views {
 		switch of {
-		case reflect.TypeFor[report.Status]():
+		case reflect.TypeFor[diagnosis.Status]():
 			members = append(members, feature.Fields...)
-		case reflect.TypeFor[report.Service]():
+		case reflect.TypeFor[diagnosis.Service]():
 			members = append(members, feature.ServiceFields...)
 		case reflect.TypeFor[report.WhatIf]():
 			members = append(members, feature.WhatIfFields...)

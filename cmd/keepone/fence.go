@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
@@ -91,7 +92,7 @@ func fenceCheckCommand(c *console.Console) *cobra.Command {
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		var found op.FenceCheck
 		err := c.QueryAllNodes(cmd.Context(), op.MethodFenceCheck, &found)
-		check := report.NewFenceCheckWithFeatures(found, c.Views)
+		check := diagnosis.NewFenceCheck(found, c.Views)
 		return result{
 			value: check, problems: check.HasFailed(),
 			text: func(w io.Writer, s terminal.Style) error { return report.FenceCheckText(w, check, s) },

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -33,9 +34,9 @@ func nodeListCommand(c *console.Console) *cobra.Command {
 		status, err := fetchStatus(cmd.Context(), c)
 		return result{
 			value: struct {
-				Schema int           `json:"schema"`
-				Nodes  []report.Node `json:"nodes"`
-			}{report.Schema, status.Nodes},
+				Schema int              `json:"schema"`
+				Nodes  []diagnosis.Node `json:"nodes"`
+			}{diagnosis.Schema, status.Nodes},
 			text: func(w io.Writer, s terminal.Style) error { return report.NodesText(w, status, s) },
 		}, err
 	})

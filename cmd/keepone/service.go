@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -50,9 +51,9 @@ func serviceListCommand(c *console.Console) *cobra.Command {
 		status, err := fetchStatus(cmd.Context(), c)
 		return result{
 			value: struct {
-				Schema   int              `json:"schema"`
-				Services []report.Service `json:"services"`
-			}{report.Schema, status.Services},
+				Schema   int                 `json:"schema"`
+				Services []diagnosis.Service `json:"services"`
+			}{diagnosis.Schema, status.Services},
 			text: func(w io.Writer, s terminal.Style) error { return report.ServicesText(w, status, s) },
 		}, err
 	})

@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // TestShutdownUnitTimeout: systemd must wait longer than a stop can take.
@@ -122,7 +122,7 @@ func TestWaitForHolders(t *testing.T) {
 func TestWaitForHoldersWithNewLeader(t *testing.T) {
 	now := core.Time(0).Add(24 * time.Hour)
 	announce := func(s *op.Snapshot, node string, ago time.Duration) {
-		s.State.Tables[report.ShutdownTable.Name][node] = core.Row{Value: "{}", At: now.Add(-ago)}
+		s.State.Tables[diagnosis.ShutdownTable.Name][node] = core.Row{Value: "{}", At: now.Add(-ago)}
 	}
 	for name, tt := range map[string]struct {
 		change func(*op.Snapshot)
@@ -147,7 +147,7 @@ func TestWaitForHoldersWithNewLeader(t *testing.T) {
 			State: core.State{
 				Nodes:    map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}, "c": {Name: "c"}},
 				Services: map[core.ServiceName]core.Service{"front": {Name: "front", Grant: &core.Grant{Node: "a"}}},
-				Tables:   map[core.TableName]map[string]core.Row{report.ShutdownTable.Name: {}},
+				Tables:   map[core.TableName]map[string]core.Row{diagnosis.ShutdownTable.Name: {}},
 			},
 			Facts: op.Facts{
 				Now: now, Quorum: true, Own: map[core.NodeName]op.Own{"c": {ShuttingDown: true}},

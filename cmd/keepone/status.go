@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
@@ -68,12 +69,12 @@ func showStatus(ctx context.Context, c *console.Console, style terminal.Style, o
 }
 
 // fetchStatus queries keeponed for the status.
-func fetchStatus(ctx context.Context, c *console.Console) (report.Status, error) {
+func fetchStatus(ctx context.Context, c *console.Console) (diagnosis.Status, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
-		return report.Status{}, err
+		return diagnosis.Status{}, err
 	}
-	return report.NewStatus(snapshot, c.Views), nil
+	return diagnosis.NewStatus(snapshot, c.Views), nil
 }
 
 // watchStatus shows the status every second until ctx is cancelled, which is not an error.
@@ -110,7 +111,7 @@ func showLocalStatus(ctx context.Context, c *console.Console, style terminal.Sty
 	if err != nil {
 		return err
 	}
-	local := report.LocalStatus{Schema: report.Schema, Node: string(node.Name), Services: []report.LocalService{}}
+	local := report.LocalStatus{Schema: diagnosis.Schema, Node: string(node.Name), Services: []report.LocalService{}}
 	local.Daemon = cause.Error()
 	local.DaemonUnreachable = errors.Is(cause, api.ErrNoDaemon)
 	local.NoCluster = console.InNoCluster(node)

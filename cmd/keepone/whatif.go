@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -147,8 +148,8 @@ func leaderSnapshot(ctx context.Context, c *console.Console) (op.Snapshot, error
 	if err != nil || snapshot.Facts.Quorum {
 		return snapshot, err
 	}
-	status := report.NewStatus(snapshot, c.Views)
-	if card, exists := status.Card(report.KindQuorum); exists && card.Wait {
+	status := diagnosis.NewStatus(snapshot, c.Views)
+	if card, exists := status.Card(diagnosis.KindQuorum); exists && card.Wait {
 		return snapshot, errElection
 	}
 	return snapshot, fmt.Errorf("%w: this command needs a leader. `keepone status` shows which nodes are unreachable", console.ErrNoQuorum)

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -118,7 +119,7 @@ func TestStoppedHolder(t *testing.T) {
 	signalCgroup(t, filepath.Dir(plan.Cgroup), unix.SIGSTOP)
 
 	c := control(t, "ha")
-	cut, err := request(t, c, worker.Request{Limit: 10 * time.Second, CutOff: &worker.CutOff{Volume: v, Epoch: 2, Addresses: []string{address}}})
+	cut, err := request(t, c, worker.Request{Limit: 10 * time.Second, CutOff: &storage.CutOff{Volume: v, Epoch: 2, Addresses: []string{address}}})
 	if err != nil || len(cut.CutOff.Watchers) != 0 || len(cut.CutOff.Blocklisted) != 1 {
 		t.Fatalf("cut off: %+v, %v", cut.CutOff, err)
 	}

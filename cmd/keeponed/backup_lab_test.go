@@ -13,8 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -117,8 +118,8 @@ func TestBackupTargetRefuses(t *testing.T) {
 	refused := func(what string) {
 		t.Helper()
 		_, err := b.run()
-		var failure *worker.Failure
-		if !errors.As(err, &failure) || failure.Code != worker.CodeBackupTarget || !strings.Contains(err.Error(), what) {
+		var failure *fault.Failure
+		if !errors.As(err, &failure) || failure.Code != fault.CodeBackupTarget || !strings.Contains(err.Error(), what) {
 			t.Errorf("got %v, want %q", err, what)
 		}
 	}
@@ -188,11 +189,11 @@ func TestRestoreVolume(t *testing.T) {
 	}
 	image := b.job.Volume.Name()
 	restore := func(order backup.Wanted) error {
-		job := volume.Job{Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: b.job.Volume, RunDir: t.TempDir()}, Restore: &order}
+		job := volume.Job{Volume: storage.Volume{Ceph: cluster.Client("ha"), Spec: b.job.Volume, RunDir: t.TempDir()}, Restore: &order}
 		return volume.RunJob(t.Context(), helpers(t), job, func(p volume.JobProgress) { t.Log("restore:", p.Step) })
 	}
 	newest := backup.Wanted{From: b.job.Place, Service: "one"}
-	wantFailure(t, restore(newest), worker.CodeImageExists)
+	wantFailure(t, restore(newest), fault.CodeImageExists)
 	b.rbd("rename", image, image+"-old")
 	if err := restore(newest); err != nil {
 		t.Fatal(err)
@@ -232,9 +233,9 @@ func TestRestoreVolume(t *testing.T) {
 	}
 }
 
-func wantFailure(t *testing.T, err error, code worker.Code) {
+func wantFailure(t *testing.T, err error, code fault.Code) {
 	t.Helper()
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if !errors.As(err, &failure) || failure.Code != code {
 		t.Errorf("got %v, want %s", err, code)
 	}

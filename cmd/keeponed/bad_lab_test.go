@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -45,63 +47,63 @@ func TestBad(t *testing.T) {
 	path := cephtest.Pool + "/" + good.Image
 	for _, test := range []struct {
 		name   string
-		code   worker.Code
+		code   fault.Code
 		words  string
 		change func(t *testing.T, n *node, plan *worker.Plan)
 	}{
-		{"image missing", worker.CodeImageMissing, "keepone volume create", func(_ *testing.T, _ *node, p *worker.Plan) {
+		{"image missing", fault.CodeImageMissing, "keepone volume create", func(_ *testing.T, _ *node, p *worker.Plan) {
 			p.Volume.Spec.Image = "none"
 		}},
-		{"image of size 0", worker.CodeImageEmpty, "size 0", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"image of size 0", fault.CodeImageEmpty, "size 0", func(t *testing.T, _ *node, p *worker.Plan) {
 			p.Volume.Spec.Image = "empty"
 			rbdTool(t, "create", "--size", "0", "rbd/empty")
 		}},
-		{"half made", worker.CodeImageUnfinished, "is incomplete", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"half made", fault.CodeImageUnfinished, "is incomplete", func(t *testing.T, _ *node, _ *worker.Plan) {
 			rbdTool(t, "image-meta", "set", path, "keepone.making", "yesterday")
 			t.Cleanup(func() { rbdTool(t, "image-meta", "remove", path, "keepone.making") })
 		}},
-		{"no file system", worker.CodeFileSystem, "has no file system", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"no file system", fault.CodeFileSystem, "has no file system", func(t *testing.T, _ *node, p *worker.Plan) {
 			p.Volume.Spec.Image = "blank"
 			rbdTool(t, "create", "--size", "32M", "rbd/blank")
 		}},
-		{"keyring missing", worker.CodeCephConfig, "/no/keyring", func(_ *testing.T, _ *node, p *worker.Plan) {
+		{"keyring missing", fault.CodeCephConfig, "/no/keyring", func(_ *testing.T, _ *node, p *worker.Plan) {
 			p.Volume.Ceph.Keyring = "/no/keyring"
 		}},
-		{"keyring empty", worker.CodeCephConfig, "keyring is empty", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"keyring empty", fault.CodeCephConfig, "keyring is empty", func(t *testing.T, _ *node, p *worker.Plan) {
 			p.Volume.Ceph.Keyring = keyringOf(t, "")
 		}},
-		{"keyring with a byte-order mark", worker.CodeCephConfig, "keyring:1: it begins with a byte-order mark", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"keyring with a byte-order mark", fault.CodeCephConfig, "keyring:1: it begins with a byte-order mark", func(t *testing.T, _ *node, p *worker.Plan) {
 			p.Volume.Ceph.Keyring = keyringOf(t, "\ufeff[client.ha]\n")
 		}},
-		{"epoch ahead", worker.CodeEpochAhead, "carries epoch 9", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"epoch ahead", fault.CodeEpochAhead, "carries epoch 9", func(t *testing.T, _ *node, _ *worker.Plan) {
 			rbdTool(t, "image-meta", "set", path, "keepone.epoch", "9")
 			t.Cleanup(func() { rbdTool(t, "image-meta", "remove", path, "keepone.epoch") })
 		}},
-		{"unsafe setting", worker.CodeCephConfig, "rbd_blocklist_on_break_lock", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"unsafe setting", fault.CodeCephConfig, "rbd_blocklist_on_break_lock", func(t *testing.T, _ *node, _ *worker.Plan) {
 			rbdTool(t, "image-meta", "set", path, "conf_rbd_blocklist_on_break_lock", "false")
 			t.Cleanup(func() { rbdTool(t, "image-meta", "remove", path, "conf_rbd_blocklist_on_break_lock") })
 		}},
-		{"locked by a stranger", worker.CodeImageStranger, "127.0.0.1:0/", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"locked by a stranger", fault.CodeImageStranger, "127.0.0.1:0/", func(t *testing.T, _ *node, _ *worker.Plan) {
 			other := newNode(t)
 			mustActivate(t, other.plan(good, 1))
 			t.Cleanup(func() { mustVacate(t, other) })
 		}},
-		{"no lease", worker.CodeLease, "no valid lease", func(_ *testing.T, n *node, _ *worker.Plan) {
+		{"no lease", fault.CodeLease, "no valid lease", func(_ *testing.T, n *node, _ *worker.Plan) {
 			n.leases.Store(false)
 		}},
-		{"tombstone", worker.CodeTombstone, "by hand", func(t *testing.T, n *node, _ *worker.Plan) {
+		{"tombstone", fault.CodeTombstone, "by hand", func(t *testing.T, n *node, _ *worker.Plan) {
 			if err := release.WriteTombstone(n.run, "svc", 1, 1, "by hand"); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"another activation", worker.CodeBusy, "in progress", func(t *testing.T, n *node, _ *worker.Plan) {
+		{"another activation", fault.CodeBusy, "in progress", func(t *testing.T, n *node, _ *worker.Plan) {
 			unlock, err := release.Lock(t.Context(), n.run, "svc")
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(unlock)
 		}},
-		{"bridge missing", worker.CodeContainerStart, "nobridge", func(_ *testing.T, _ *node, p *worker.Plan) {
+		{"bridge missing", fault.CodeContainerStart, "nobridge", func(_ *testing.T, _ *node, p *worker.Plan) {
 			p.Container.Network.Bridge, p.Container.Link = "nobridge", "ko-svc"
 		}},
 	} {
@@ -133,7 +135,7 @@ func TestLeaseEndsOnTheWay(t *testing.T) {
 			n.leases.Store(false)
 		}
 	})
-	if done.failure == nil || done.failure.Code != worker.CodeLease {
+	if done.failure == nil || done.failure.Code != fault.CodeLease {
 		t.Errorf("failure %+v", done.failure)
 	}
 	if _, ok := done.steps[worker.StepMounted]; ok {
@@ -145,7 +147,7 @@ func TestLeaseEndsOnTheWay(t *testing.T) {
 func TestCreateVolume(t *testing.T) {
 	v := spec()
 	empty := t.TempDir()
-	wantCode(t, makeVolume(t, v, 32<<20, empty), worker.CodeContainerConfig)
+	wantCode(t, makeVolume(t, v, 32<<20, empty), fault.CodeContainerConfig)
 	big := filepath.Join(t.TempDir(), "big")
 	if err := os.MkdirAll(big, 0o755); err != nil {
 		t.Fatal(err)
@@ -153,12 +155,12 @@ func TestCreateVolume(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(big, "config"), make([]byte, 40<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantCode(t, makeVolume(t, v, 32<<20, big), worker.CodeVolumeFull)
-	wantCode(t, makeVolume(t, v, 32<<20, "/no/such.tar"), worker.CodeContainerConfig)
+	wantCode(t, makeVolume(t, v, 32<<20, big), fault.CodeVolumeFull)
+	wantCode(t, makeVolume(t, v, 32<<20, "/no/such.tar"), fault.CodeContainerConfig)
 	if err := makeVolume(t, v, 64<<20, source); err != nil { // the failed attempts left no image
 		t.Fatal(err)
 	}
-	wantCode(t, makeVolume(t, v, 64<<20, source), worker.CodeImageExists)
+	wantCode(t, makeVolume(t, v, 64<<20, source), fault.CodeImageExists)
 	rbdTool(t, "image-meta", "set", cephtest.Pool+"/"+v.Image, "keepone.making", "yesterday")
 	if err := makeVolume(t, v, 64<<20, source); err != nil { // replaces an incomplete image
 		t.Fatal(err)
@@ -171,11 +173,11 @@ func TestCreateVolume(t *testing.T) {
 // TestCreateDebianNeedsNoSource uses an existing image, so that the job stops before it downloads anything.
 func TestCreateDebianNeedsNoSource(t *testing.T) {
 	job := volume.Job{
-		Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: newVolume(t), RunDir: t.TempDir()},
+		Volume: storage.Volume{Ceph: cluster.Client("ha"), Spec: newVolume(t), RunDir: t.TempDir()},
 		Create: &volume.CreateJob{Size: 64 << 20, Debian: &volume.NewDebian{Release: "bookworm", HostName: "one"}},
 		Limit:  time.Minute,
 	}
-	wantCode(t, volume.RunJob(t.Context(), helpers(t), job, func(volume.JobProgress) {}), worker.CodeImageExists)
+	wantCode(t, volume.RunJob(t.Context(), helpers(t), job, func(volume.JobProgress) {}), fault.CodeImageExists)
 }
 
 // TestCreateWithoutEnd: Ceph's library waits without a limit for a full pool or a missing OSD. The
@@ -183,7 +185,7 @@ func TestCreateDebianNeedsNoSource(t *testing.T) {
 func TestCreateWithoutEnd(t *testing.T) {
 	v, run := spec(), t.TempDir()
 	job := volume.Job{
-		Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: v, RunDir: run},
+		Volume: storage.Volume{Ceph: cluster.Client("ha"), Spec: v, RunDir: run},
 		Create: &volume.CreateJob{Size: 64 << 20, From: source}, StallLimit: 5 * time.Second,
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
@@ -199,7 +201,7 @@ func TestCreateWithoutEnd(t *testing.T) {
 	if err := cluster.Signal(unix.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	wantCode(t, err, worker.CodeCephAway)
+	wantCode(t, err, fault.CodeCephAway)
 	t.Log(err)
 	if left, err := os.ReadDir(run); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
@@ -217,7 +219,7 @@ func TestClaim(t *testing.T) {
 	claim := func() error {
 		return volume.RunJob(t.Context(), helpers(t), job, func(p volume.JobProgress) { t.Log(p.Step) })
 	}
-	wantCode(t, claim(), worker.CodeEpochAhead) // this node does not know the newest grant
+	wantCode(t, claim(), fault.CodeEpochAhead) // this node does not know the newest grant
 	job.Claim.Epoch = 1
 	if err := claim(); err != nil {
 		t.Fatal(err)
@@ -234,9 +236,9 @@ func TestClaim(t *testing.T) {
 	}
 }
 
-func wantCode(t *testing.T, err error, want worker.Code) {
+func wantCode(t *testing.T, err error, want fault.Code) {
 	t.Helper()
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if !errors.As(err, &failure) || failure.Code != want {
 		t.Errorf("error %v, want code %s", err, want)
 	}
@@ -257,7 +259,7 @@ func TestControlCephAway(t *testing.T) {
 		begin := time.Now()
 		_, err := request(t, c, look)
 		if !errors.Is(err, worker.ErrControl) { // the helper was ending
-			wantCode(t, err, worker.CodeCephAway)
+			wantCode(t, err, fault.CodeCephAway)
 		}
 		if took := time.Since(begin); took > 2*time.Second {
 			t.Errorf("answered after %v", took)
@@ -280,10 +282,10 @@ func TestControlCheck(t *testing.T) {
 		t.Errorf("check: %+v, %v", got.Checked, err)
 	}
 	_, err = request(t, control(t, "weak"), check)
-	wantCode(t, err, worker.CodeNoCap)
-	cut := worker.Request{Limit: 10 * time.Second, CutOff: &worker.CutOff{
+	wantCode(t, err, fault.CodeNoCap)
+	cut := worker.Request{Limit: 10 * time.Second, CutOff: &storage.CutOff{
 		Volume: core.VolumeSpec{Pool: cephtest.Pool, Image: v.Image}, Epoch: 1, Addresses: []string{"192.0.2.9:0/9"},
 	}}
 	_, err = request(t, control(t, "weak"), cut)
-	wantCode(t, err, worker.CodeNoCap)
+	wantCode(t, err, fault.CodeNoCap)
 }

@@ -12,9 +12,11 @@ import (
 	"io"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -26,7 +28,7 @@ var errHung = errors.New("a request to Ceph is stuck")
 
 // helperBlocklist responds to each Request line with a Response line within its Limit, until its input is closed.
 func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
-	var ceph worker.Ceph
+	var ceph storage.Ceph
 	flags := flag.NewFlagSet("keeponed helper blocklist", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.StringVar(&ceph.Conf, "conf", "/etc/ceph/ceph.conf", "ceph.conf")
@@ -65,8 +67,8 @@ func dispatch(r worker.Request, requests chan<- worker.Request, answers <-chan w
 	}
 	timer := time.NewTimer(r.Limit)
 	defer timer.Stop()
-	away := worker.Response{ID: r.ID, Failure: &worker.Failure{
-		Code: worker.CodeCephAway, Message: fmt.Sprintf("Ceph did not respond within %v: check `ceph status`", r.Limit),
+	away := worker.Response{ID: r.ID, Failure: &fault.Failure{
+		Code: fault.CodeCephAway, Message: fmt.Sprintf("Ceph did not respond within %v: check `ceph status`", r.Limit),
 	}}
 	if volume := volumeOf(r); volume.LUN != "" {
 		away.Failure.Message = fmt.Sprintf("LUN %s did not respond within %v: check its target and its paths", volume.Name(), r.Limit)
@@ -86,7 +88,7 @@ func dispatch(r worker.Request, requests chan<- worker.Request, answers <-chan w
 
 // controller owns the open connection.
 type controller struct {
-	ceph   worker.Ceph
+	ceph   storage.Ceph
 	conn   *rbd.Conn
 	tended lun.Tended
 }
@@ -95,7 +97,7 @@ func (c *controller) serve(requests <-chan worker.Request, answers chan<- worker
 	for r := range requests {
 		answer := worker.Response{ID: r.ID}
 		if err := c.handle(r, &answer); err != nil {
-			answer.Failure = worker.AsFailure(err)
+			answer.Failure = fault.AsFailure(err)
 			c.dropIfBroken(answer.Failure.Code)
 		}
 		answers <- answer
@@ -123,8 +125,8 @@ func (c *controller) connect(limit time.Duration) error {
 }
 
 // dropIfBroken drops a connection that can't be used: it was cut off, or a call hangs in it.
-func (c *controller) dropIfBroken(code worker.Code) {
-	if c.conn != nil && (code == worker.CodeBlocklisted || c.conn.Hung()) {
+func (c *controller) dropIfBroken(code fault.Code) {
+	if c.conn != nil && (code == fault.CodeBlocklisted || c.conn.Hung()) {
 		conn := c.conn
 		c.conn = nil
 		go conn.Close() // may hang; returns with the process at the latest
@@ -165,7 +167,7 @@ func (c *controller) handle(r worker.Request, answer *worker.Response) (err erro
 	return err
 }
 
-func (c *controller) inspect(ctx context.Context, request worker.Inspect) (*worker.Image, error) {
+func (c *controller) inspect(ctx context.Context, request worker.Inspect) (*storage.Image, error) {
 	if request.AsNewClient {
 		if err := c.conn.Barrier(ctx); err != nil {
 			return nil, err
@@ -174,7 +176,7 @@ func (c *controller) inspect(ctx context.Context, request worker.Inspect) (*work
 	return c.conn.Inspect(request.Volume)
 }
 
-func (c *controller) cutOff(ctx context.Context, order worker.CutOff) (*worker.CutOffDid, error) {
+func (c *controller) cutOff(ctx context.Context, order storage.CutOff) (*storage.CutOffDid, error) {
 	img, err := c.conn.Open(order.Volume)
 	if err != nil {
 		return nil, err

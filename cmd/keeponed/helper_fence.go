@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
@@ -24,7 +25,7 @@ func helperStorageFence(ctx context.Context, stdin io.Reader, stdout io.Writer) 
 	defer cancel()
 	done, err := doFenceJob(ctx, job)
 	if err != nil {
-		done.Failure = worker.AsFailure(err)
+		done.Failure = fault.AsFailure(err)
 	}
 	return json.NewEncoder(stdout).Encode(done)
 }
@@ -58,7 +59,7 @@ func doFenceJob(ctx context.Context, job frontend.FenceJob) (done frontend.Fence
 func checkFencePermissions(conn *rbd.Conn, pools []string) error {
 	for _, pool := range pools {
 		err := conn.CheckReadable(pool)
-		if err != nil && !worker.HasCode(err, worker.CodeImageMissing) { // that pool is in another Ceph cluster
+		if err != nil && !fault.HasCode(err, fault.CodeImageMissing) { // that pool is in another Ceph cluster
 			return err
 		}
 	}

@@ -17,6 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
@@ -96,7 +98,7 @@ func (n *node) plan(spec core.VolumeSpec, epoch core.Epoch) worker.Plan {
 	const name = "svc"
 	return worker.Plan{
 		Run: n.run, Service: name, Epoch: epoch, BootID: "boot/1", Attempt: 1,
-		Volume: worker.Volume{
+		Volume: storage.Volume{
 			Ceph: cluster.Client("ha"), Spec: spec, Mount: filepath.Join(n.volumes, name), RunDir: release.Dir(n.run, name),
 		},
 		Takeover:  worker.Takeover{Epoch: epoch},
@@ -134,7 +136,7 @@ func newVolume(t *testing.T) core.VolumeSpec {
 func makeVolume(t *testing.T, v core.VolumeSpec, size uint64, from string) error {
 	t.Helper()
 	job := volume.Job{
-		Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: v, RunDir: t.TempDir()},
+		Volume: storage.Volume{Ceph: cluster.Client("ha"), Spec: v, RunDir: t.TempDir()},
 		Create: &volume.CreateJob{Size: size, From: from}, Limit: time.Minute,
 	}
 	return volume.RunJob(t.Context(), helpers(t), job, func(p volume.JobProgress) { t.Log("volume:", p.Step) })
@@ -143,7 +145,7 @@ func makeVolume(t *testing.T, v core.VolumeSpec, size uint64, from string) error
 // activation is the result of one activation.
 type activation struct {
 	steps   map[worker.Step]worker.Progress
-	failure *worker.Failure
+	failure *fault.Failure
 }
 
 // activateHere runs the helper to its end. each, if not nil, is called at each step before the helper

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
@@ -24,7 +25,7 @@ func helperLocks(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}
 	done := frontend.LocksDone{Owners: map[string][]string{}}
 	if err := doLocksJob(ctx, job, done.Owners); err != nil {
-		done.Failure = worker.AsFailure(err)
+		done.Failure = fault.AsFailure(err)
 	}
 	return json.NewEncoder(stdout).Encode(done)
 }
@@ -56,7 +57,7 @@ func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]
 func listLocks(ctx context.Context, conn *rbd.Conn, job frontend.LocksJob, owners map[string][]string) error {
 	for _, pool := range job.Pools {
 		found, err := conn.GuestLocksAt(ctx, pool, job.ListAt)
-		if err != nil && !worker.HasCode(err, worker.CodeImageMissing) { // that pool is in another Ceph cluster
+		if err != nil && !fault.HasCode(err, fault.CodeImageMissing) { // that pool is in another Ceph cluster
 			return err
 		}
 		maps.Copy(owners, found)

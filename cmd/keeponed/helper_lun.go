@@ -8,10 +8,11 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/keepone-ha/keepone/internal/base/rollback"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -28,12 +29,12 @@ func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped,
 		return err
 	}
 	defer unlock()
-	storage, err := u.Storage(ctx)
+	store, err := u.Storage(ctx)
 	if err == nil {
 		_, err = u.Volume(ctx)
 	}
 	if err == nil {
-		err = storage.Take(ctx, worker.CutOff{Volume: plan.Volume.Spec, Epoch: plan.Epoch}, func(ctx context.Context) error {
+		err = store.Take(ctx, storage.CutOff{Volume: plan.Volume.Spec, Epoch: plan.Epoch}, func(ctx context.Context) error {
 			return activate.Ready(ctx, activate.RunDir(plan.Run), guardLease{plan.Run}, plan)
 		})
 	}
@@ -128,7 +129,7 @@ func (c *controller) handleLUN(r worker.Request, answer *worker.Response) error 
 	return err
 }
 
-func cutOffLUN(ctx context.Context, u *lun.Unit, order worker.CutOff) (*worker.CutOffDid, error) {
+func cutOffLUN(ctx context.Context, u *lun.Unit, order storage.CutOff) (*storage.CutOffDid, error) {
 	unlock, err := u.Lock(ctx)
 	if err != nil {
 		return nil, err

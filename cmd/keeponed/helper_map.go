@@ -15,11 +15,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -56,7 +58,7 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	if mapDevice := kernelMapper(plan.Volume.Spec); mapDevice != nil {
 		answer, err := mapDevice(limited, plan)
 		if err != nil {
-			answer.Failure = worker.AsFailure(err)
+			answer.Failure = fault.AsFailure(err)
 		}
 		return say(stdout, answer)
 	}
@@ -120,7 +122,7 @@ func mapUser(ctx context.Context, plan worker.Plan) (*mapped, worker.Mapped) {
 	if err == nil {
 		return m, answer
 	}
-	failure := worker.AsFailure(err)
+	failure := fault.AsFailure(err)
 	if m.holder != nil {
 		if err := m.end(); err != nil {
 			failure.Message += "; " + err.Error()
@@ -196,7 +198,7 @@ func prepare(ctx context.Context, control *rbd.Conn, plan worker.Plan, rollsBack
 	}
 	// Called even without clients to cut off: it writes the epoch and refuses an image that another
 	// client has locked.
-	return takeover.Clear(ctx, img, worker.CutOff{
+	return takeover.Clear(ctx, img, storage.CutOff{
 		Volume: spec, Epoch: max(plan.Epoch, plan.Takeover.Epoch), Addresses: plan.Takeover.Addresses, From: plan.Takeover.From,
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/krbd"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
@@ -44,7 +45,7 @@ func mapKernel(ctx context.Context, plan worker.Plan) (worker.Mapped, error) {
 		}
 		return mapped, nil
 	}
-	inspect := func() (*worker.Image, error) { return control.Inspect(plan.Volume.Spec) }
+	inspect := func() (*storage.Image, error) { return control.Inspect(plan.Volume.Spec) }
 	return activate.TrackKernelLock(plan, mapImage, inspect)
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -66,7 +67,7 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	}
 	last := worker.RollbackProgress{Done: err == nil}
 	if err != nil {
-		last.Failure = worker.AsFailure(err)
+		last.Failure = fault.AsFailure(err)
 	}
 	say(last)
 	return nil

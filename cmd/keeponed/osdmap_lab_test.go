@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -46,5 +47,5 @@ func TestInspectionAsNewClientNoticesOSDsThatAreMarkedDown(t *testing.T) {
 	}
 	run("ceph", "osd", "down", "0")
 	t.Logf("with the old map: %v", inspect(false))
-	wantCode(t, inspect(true), worker.CodeCephAway)
+	wantCode(t, inspect(true), fault.CodeCephAway)
 }

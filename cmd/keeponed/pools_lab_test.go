@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -40,7 +41,7 @@ func TestFailedStartsLeaveNoEntry(t *testing.T) {
 		plan := n.plan(v, 1)
 		plan.Attempt, plan.Volume.Ceph = attempt, narrow
 		done := activateHere(t, plan, nil)
-		if done.failure == nil || done.failure.Code != worker.CodeNoCap || !strings.Contains(done.failure.Message, "pool apart") {
+		if done.failure == nil || done.failure.Code != fault.CodeNoCap || !strings.Contains(done.failure.Message, "pool apart") {
 			t.Errorf("failure %+v", done.failure)
 		}
 		if mapped, ok := done.steps[worker.StepMapped]; ok {

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // Of is its availability over the last 30 days. Missing if it has never answered.
@@ -36,9 +36,9 @@ type countedGaps struct {
 }
 
 // Status is this feature's part of a status.
-var Status = report.Feature{ServiceFields: []report.Member{Of}, Describe: describe}
+var Status = diagnosis.Feature{ServiceFields: []diagnosis.Member{Of}, Describe: describe}
 
-func describe(snapshot op.Snapshot, s *report.Status) {
+func describe(snapshot op.Snapshot, s *diagnosis.Status) {
 	records := event.DecodeAll(snapshot.State.History)
 	for i := range s.Services {
 		svc := &s.Services[i]
@@ -48,7 +48,7 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 	}
 }
 
-func (l ledger) availability(svc report.Service, now time.Time) *Availability {
+func (l ledger) availability(svc diagnosis.Service, now time.Time) *Availability {
 	gaps := slices.Clone(l.Gaps)
 	if l.Open != nil {
 		gaps = append(gaps, gap{From: l.Open.From, To: now.UnixMilli(), Planned: l.Open.Planned})
@@ -67,8 +67,8 @@ func (l ledger) availability(svc report.Service, now time.Time) *Availability {
 	for _, g := range counted.planned {
 		planned += g.length()
 	}
-	a.Down = report.Seconds(down)
-	a.Planned = report.Seconds(planned)
+	a.Down = diagnosis.Seconds(down)
+	a.Planned = diagnosis.Seconds(planned)
 	if all := now.Sub(since); all > 0 {
 		a.Percent = math.Floor(max(0, 1-float64(down)/float64(all))*100_000) / 1000 // never rounded up to 100
 	}
@@ -100,8 +100,8 @@ type Service struct {
 }
 
 // NewSummary returns the availability of one service. An empty name means all services.
-func NewSummary(s report.Status, name string) Summary {
-	sum := Summary{Schema: report.Schema, Services: []Service{}}
+func NewSummary(s diagnosis.Status, name string) Summary {
+	sum := Summary{Schema: diagnosis.Schema, Services: []Service{}}
 	for _, svc := range s.Sorted().Services {
 		if name == "" || name == svc.Name {
 			sum.Services = append(sum.Services, Service{svc.Name, Of.Of(svc.Extra)})

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // StartCommand starts a member. Without keepone-shutdown a holder that is rebooted would count as
@@ -51,10 +51,10 @@ func findPrograms() error {
 }
 
 // fetchStatus requests the status from keeponed.
-func fetchStatus(ctx context.Context, c *console.Console) (report.Status, error) {
+func fetchStatus(ctx context.Context, c *console.Console) (diagnosis.Status, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
-		return report.Status{}, err
+		return diagnosis.Status{}, err
 	}
-	return report.NewStatus(snapshot, c.Views), nil
+	return diagnosis.NewStatus(snapshot, c.Views), nil
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -20,7 +21,7 @@ func (f *firstNode) showSummary() {
 	p := f.plan
 	f.c.Show("\nCluster %s\n", p.cluster)
 	line := func(name, text string) { f.c.Show("%s", item(fmt.Sprintf("  %-20s ", name), text)) }
-	line("node "+string(p.node.Name), machine.JoinAddresses(p.node.Links))
+	line("node "+string(p.node.Name), phrase.List(p.node.Links))
 	if bmc := p.node.BMC; bmc != nil {
 		line("", "BMC "+bmc.Address+", user "+bmc.User)
 	} else {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -138,7 +139,7 @@ func (f *firstNode) giveKnown(options NodeOptions) {
 		f.a.Given["links"] = strings.Join(options.Links, ",")
 	}
 	if !f.created {
-		f.a.Given["name"], f.a.Given["links"] = string(f.node.Name), machine.JoinAddresses(f.node.Links)
+		f.a.Given["name"], f.a.Given["links"] = string(f.node.Name), phrase.List(f.node.Links)
 	}
 }
 

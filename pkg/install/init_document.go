@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/install/machine"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
@@ -83,7 +83,7 @@ func commented(section string, comments map[string]string) string {
 
 // answers returns the plan as answers. They become the proposals if init is repeated.
 func (p plan) answers() map[string]string {
-	all := map[string]string{"cluster": p.cluster, "name": string(p.node.Name), "links": machine.JoinAddresses(p.node.Links), "service": noService}
+	all := map[string]string{"cluster": p.cluster, "name": string(p.node.Name), "links": phrase.List(p.node.Links), "service": noService}
 	if bmc := p.node.BMC; bmc != nil {
 		all["bmc-address"] = bmc.Address
 		all["bmc-user"] = bmc.User

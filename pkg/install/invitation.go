@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -96,7 +96,7 @@ func PrintInvitation(ctx context.Context, c *console.Console, ask op.Token, quie
 	if err := c.CallAndFollow(ctx, op.MethodToken, ask, &made); err != nil {
 		return err
 	}
-	lasts := config.FormatDuration(ask.For)
+	lasts := phrase.DurationSetting(ask.For)
 	next := fmt.Sprintf("The token works once, within %s. On %s run this command, with the address of a member. It asks for the token:\n"+
 		"  keepone join --name %[2]s%s --server ADDRESS\n", lasts, ask.Node, linkFlags(made.Token))
 	if made.Invitation == "" {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
@@ -89,7 +90,7 @@ func describeMember(ctx context.Context, a *dialogue.Answers, here *machine.Mach
 	}
 	known := map[string]string{}
 	if !created {
-		known["name"], known["links"] = string(file.Name), strings.ReplaceAll(machine.JoinAddresses(file.Links), " ", "")
+		known["name"], known["links"] = string(file.Name), strings.ReplaceAll(phrase.List(file.Links), " ", "")
 	}
 	if cluster.Name != "" {
 		known["name"] = string(cluster.Name)
@@ -135,7 +136,7 @@ func joinSummary(cluster pki.Introduction, node newMember) string {
 		others = append(others, string(name))
 	}
 	text := fmt.Sprintf("This node will join the cluster %s (%s) as %s, with the links %s", cluster.Spec.Cluster, strings.Join(others, ", "),
-		node.file.Name, machine.JoinAddresses(node.file.Links))
+		node.file.Name, phrase.List(node.file.Links))
 	switch {
 	case node.section == nil:
 		text += ". The other settings come from the cluster document."

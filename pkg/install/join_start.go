@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 const (
@@ -47,7 +47,7 @@ func startMember(ctx context.Context, c *console.Console, name core.NodeName) er
 
 // awaitOnline waits until the node is online, and each BMC was tested by another node. It prints
 // what it waits for.
-func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (report.Status, error) {
+func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (diagnosis.Status, error) {
 	const every, quiet = 500 * time.Millisecond, 5 * time.Second
 	began := clock.Now(ctx)
 	var online time.Time // zero: not yet
@@ -78,7 +78,7 @@ func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (r
 }
 
 // notReady returns what a new member still waits for.
-func notReady(s report.Status, name core.NodeName) error {
+func notReady(s diagnosis.Status, name core.NodeName) error {
 	if node := statusOf(s, name); node.State != string(core.NodeOnline) {
 		return errors.New("the cluster receives no heartbeat from it")
 	}
@@ -91,25 +91,25 @@ func notReady(s report.Status, name core.NodeName) error {
 	return nil
 }
 
-// Values of report.Node.BMC.
+// Values of diagnosis.Node.BMC.
 const (
 	bmcReady    = "ready"
 	bmcNone     = "none"
 	bmcNotTried = "not tried"
 )
 
-func statusOf(s report.Status, name core.NodeName) report.Node {
+func statusOf(s diagnosis.Status, name core.NodeName) diagnosis.Node {
 	for _, node := range s.Nodes {
 		if node.Name == string(name) {
 			return node
 		}
 	}
-	return report.Node{}
+	return diagnosis.Node{}
 }
 
 // onlineText returns the last line of a join, which says whether the cluster could fence the new
 // member.
-func onlineText(s report.Status, name core.NodeName) string {
+func onlineText(s diagnosis.Status, name core.NodeName) string {
 	text := fmt.Sprintf("Done: %s is online", name)
 	switch node := statusOf(s, name); node.BMC {
 	case bmcReady:

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/install/machine"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
@@ -52,7 +52,7 @@ func (o NodeOptions) load(path string, linksFollow bool) (node config.NodeFile, 
 	for _, link := range o.Links {
 		if addr, err := netip.ParseAddr(link); err != nil || !slices.Contains(node.Links, addr) {
 			return node, false, fmt.Errorf("%w: %s lists the links %s for this node, without %s: correct or remove that file",
-				console.ErrRefused, path, machine.JoinAddresses(node.Links), link)
+				console.ErrRefused, path, phrase.List(node.Links), link)
 		}
 	}
 	return node, false, nil
@@ -88,12 +88,12 @@ func resolveLinks(node *config.NodeFile, document, local []netip.Addr) error {
 	}
 	if !slices.Equal(node.Links, document) {
 		return fmt.Errorf("%w: the cluster document lists the links %s for %s, but this node's settings list %s: correct the wrong one",
-			console.ErrRefused, machine.JoinAddresses(document), node.Name, machine.JoinAddresses(node.Links))
+			console.ErrRefused, phrase.List(document), node.Name, phrase.List(node.Links))
 	}
 	missing := slices.DeleteFunc(slices.Clone(node.Links), func(link netip.Addr) bool { return slices.Contains(local, link.WithZone("")) })
 	if len(missing) > 0 {
 		return fmt.Errorf("%w: this machine does not have the address %s of %s. It has %s",
-			console.ErrRefused, machine.JoinAddresses(missing), node.Name, machine.JoinAddresses(local))
+			console.ErrRefused, phrase.List(missing), node.Name, phrase.List(local))
 	}
 	return nil
 }

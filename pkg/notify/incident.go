@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // IncidentList is the output of `keepone history --incidents -o json`.
@@ -76,10 +76,10 @@ func (d Downtime) Text() string {
 
 // NewIncidentList returns the incidents in the history of a snapshot. status must be that of the snapshot. An empty service
 // means all services, and limit 0 all incidents.
-func NewIncidentList(snapshot op.Snapshot, status report.Status, service core.ServiceName, limit int) IncidentList {
+func NewIncidentList(snapshot op.Snapshot, status diagnosis.Status, service core.ServiceName, limit int) IncidentList {
 	view := func() core.View { return snapshot.Facts.View }
 	w := &writer{State: snapshot.State, view: view, now: snapshot.Facts.Now, cachedStatus: &status}
-	list := IncidentList{Schema: report.Schema, Incidents: []Incident{}}
+	list := IncidentList{Schema: diagnosis.Schema, Incidents: []Incident{}}
 	for _, one := range groupIncidents(w, event.DecodeAll(snapshot.State.History), snapshot.Facts.At) {
 		isOfOtherServices := service != "" && len(one.services) > 0 && !slices.Contains(one.services, service)
 		if !isOfOtherServices {
@@ -129,7 +129,7 @@ func (i *incident) addLine(r event.Record, text string) {
 }
 
 func (i *incident) addDowntime(d Downtime, until time.Time) {
-	d.Seconds = report.Seconds(max(0, until.Sub(d.Since)))
+	d.Seconds = diagnosis.Seconds(max(0, until.Sub(d.Since)))
 	i.Down = append(i.Down, d)
 	if d.Open {
 		i.Pending = stillDown

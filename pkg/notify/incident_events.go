@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // This file assigns the events that are reported by themselves to incidents. Routine events, such as snapshots and changes of
@@ -245,7 +245,7 @@ func (g *grouping) markUnresolved() {
 			continue
 		}
 		delete(g.lostVMs, key)
-		if _, hasCard := g.write.status().Card(report.CardID(report.KindGuests, r.Node)); !hasCard {
+		if _, hasCard := g.write.status().Card(diagnosis.CardID(diagnosis.KindGuests, r.Node)); !hasCard {
 			continue
 		}
 		lost.down.What, lost.down.Open = lost.restOf(r.Node), true

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // This file assigns planned work, absences of nodes and outages of services to incidents. The widest cause comes first and
@@ -106,7 +106,7 @@ func (g *grouping) endOf(end event.Record) time.Time {
 func (g *grouping) addPlan(p *outage.Plan) {
 	i := g.begin(IncidentPlanned, planTitle(p), p.First)
 	g.ofPlan[p] = i
-	_, hasPowerCard := g.write.status().Card(report.KindPower) // a UPS can leave the cluster document without an event
+	_, hasPowerCard := g.write.status().Card(diagnosis.KindPower) // a UPS can leave the cluster document without an event
 	if p.IsOpen() && (p.Kind == event.PlanRoll || hasPowerCard) {
 		i.markPending("Not over yet")
 	}
@@ -212,7 +212,7 @@ func (g *grouping) addAbsence(a *outage.Absence) {
 func (g *grouping) beginAbsence(a *outage.Absence) *incident {
 	lastHeard, _ := a.LastHeartbeat()
 	loss := a.Loss
-	loss.ShutDown = report.WasShutDown(&g.write.State, loss.Node, lastHeard)
+	loss.ShutDown = diagnosis.WasShutDown(&g.write.State, loss.Node, lastHeard)
 	isUnexplained := loss.Cause().Kind == event.CauseSilence
 	loss.Rebooted = isUnexplained && a.End.What == event.NodeBooted
 	kind := IncidentWarning

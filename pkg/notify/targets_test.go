@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -22,7 +22,7 @@ func TestFailingTarget(t *testing.T) {
 	}
 	for after, want := range map[time.Duration]int{time.Minute: 0, failureGracePeriod: 2} {
 		var found []string
-		for _, p := range report.NewStatus(op.Snapshot{State: state, Facts: op.Facts{Quorum: true, At: at.Add(after)}}, []report.Feature{Status}).Problems {
+		for _, p := range diagnosis.NewStatus(op.Snapshot{State: state, Facts: op.Facts{Quorum: true, At: at.Add(after)}}, []diagnosis.Feature{Status}).Problems {
 			if strings.Contains(p.Text, " fail since ") && p.Severity == core.SeverityWarning && p.Next != "" {
 				found = append(found, p.Text)
 			}

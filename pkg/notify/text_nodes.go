@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // nodeIsDown reports a node that does not respond, and that held no service.
@@ -16,13 +16,13 @@ func (w *writer) nodeIsDown(a *outage.Absence) note {
 	lastHeard, lastHeardWall := a.LastHeartbeat()
 	when := w.clock(lastHeardWall)
 	loss := a.Loss
-	loss.ShutDown = report.WasShutDown(&w.State, loss.Node, lastHeard)
+	loss.ShutDown = diagnosis.WasShutDown(&w.State, loss.Node, lastHeard)
 
 	n := newNote(core.SeverityWarning, string(loss.Node)+" is down")
 	n.event = a.First.ID
 	n.at = a.First.At
 	n.ready = a.First.At.Add(maxWait)
-	n.card = report.CardID(report.KindLost, loss.Node)
+	n.card = diagnosis.CardID(diagnosis.KindLost, loss.Node)
 	n.clock = when
 	n.what = fmt.Sprintf("At %s %s.", when, loss)
 	n.beginsWithTime = true
@@ -42,7 +42,7 @@ func (w *writer) fenceFails(r event.Record) note {
 	n.event = r.ID
 	n.at = r.At
 	n.ready = r.At.Add(maxWait)
-	n.card = report.CardID(report.KindLost, r.Node)
+	n.card = diagnosis.CardID(diagnosis.KindLost, r.Node)
 	n.clock = w.clock(r.Wall)
 	n.what = fmt.Sprintf("keepone can't prove that %s is off.", r.Node)
 	n.advice = []string{w.running(), fmt.Sprintf("If %[1]s is certainly off: `keepone fence confirm %[1]s`.", r.Node)}
@@ -57,7 +57,7 @@ const shortestBoot = 5 * time.Second
 func (w *writer) nodeIsBack(a *outage.Absence, wasReported bool) note {
 	node := a.Loss.Node
 	n := newNote(core.SeverityInfo, string(node)+" is back")
-	n.card = report.CardID(report.KindLost, node)
+	n.card = diagnosis.CardID(diagnosis.KindLost, node)
 	n.group = group{groupKey{topic: topicNodeBack}, string(node), func(count int, names string) (string, string) {
 		return fmt.Sprintf("%d nodes are back", count), names + " are back."
 	}}

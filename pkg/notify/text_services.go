@@ -6,16 +6,16 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // cause returns why a service was interrupted.
 func (w *writer) cause(o *outage.Outage) event.Cause {
-	return o.Cause(report.WasShutDown(&w.State, o.Loss.Node, o.First.At))
+	return o.Cause(diagnosis.WasShutDown(&w.State, o.Loss.Node, o.First.At))
 }
 
 // runsAgain reports that a service runs again, or for the first time. first is the event with which users lost

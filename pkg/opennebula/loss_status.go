@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// The members of a report.Status.
+// The members of a diagnosis.Status.
 const (
 	// Each node or host whose virtual machines keepone restarts now, or has restarted in the last day.
 	// Missing if there is none.
@@ -56,7 +56,7 @@ const SlowStart = time.Minute
 // shownFor is how long a status has a loss that is over.
 const shownFor = 24 * time.Hour
 
-func describe(snapshot op.Snapshot, s *report.Status) {
+func describe(snapshot op.Snapshot, s *diagnosis.Status) {
 	var lost []LostHost
 	rows := Losses.All(&snapshot.State)
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
@@ -76,7 +76,7 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 		_, one.isNode = snapshot.State.Nodes[core.NodeName(machine)]
 		one.Running, _ = l.Counts()
 		if one.Running > 0 {
-			one.Seconds = report.Seconds(l.Times.Ran.Sub(l.Times.Heard))
+			one.Seconds = diagnosis.Seconds(l.Times.Ran.Sub(l.Times.Heard))
 		}
 		lost = append(lost, one)
 	}
@@ -86,13 +86,13 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 	for _, host := range snapshot.State.Spec.Hosts {
 		if _, has := Guards.Get(&snapshot.State, string(host.Name)); has {
 			view := snapshot.Facts.View.Hosts[host.Name]
-			guarded = append(guarded, GuardedHost{Name: string(host.Name), Heard: view.Live == core.LiveOnline, Silent: report.Seconds(view.Silent)})
+			guarded = append(guarded, GuardedHost{Name: string(host.Name), Heard: view.Live == core.LiveOnline, Silent: diagnosis.Seconds(view.Silent)})
 		}
 	}
 	GuardedHosts.Set(&s.Extra, guarded)
 }
 
-func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
+func lossProblems(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	named := map[string]bool{}
 	for _, h := range LostHosts.Of(s.Extra) {
 		if h.loss.IsUnfinished() {
@@ -105,32 +105,32 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 	unconfirmedProblems(snapshot, list)
 	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
-		host := s.Hosts[slices.IndexFunc(s.Hosts, func(host report.Host) bool { return host.Name == h.Name })]
+		host := s.Hosts[slices.IndexFunc(s.Hosts, func(host diagnosis.Host) bool { return host.Name == h.Name })]
 		_, awaitsPowerOn := snapshot.State.PendingPowerOn(core.NodeName(h.Name)) // that has a finding of its own
 		isExplained := (named[h.Name] && host.Spared == nil) || awaitsPowerOn
 		if !isExplained && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
-			list.Report(report.RankAtRisk, h.lostProblem(host).WithVerdict(snapshot, host.Spared))
+			list.Report(diagnosis.RankAtRisk, h.lostProblem(host).WithVerdict(snapshot, host.Spared))
 		}
 	}
 }
 
 // lostProblem returns the finding for a host that sends no heartbeats. It stays after all its VMs have moved.
-func (h GuardedHost) lostProblem(host report.Host) report.Finding {
-	f := report.Finding{Kind: report.KindLost, Subject: report.AboutHost(h.Name), Mutable: true}
-	if host.State == report.HostFenced || host.State == report.HostOff {
-		f.Title = report.It("is powered off, and takes no VMs")
-		f.Steps = []string{report.WithPowerOn("when it is ready for use, power it on", h.Name, host.CanPowerOn)}
+func (h GuardedHost) lostProblem(host diagnosis.Host) diagnosis.Finding {
+	f := diagnosis.Finding{Kind: diagnosis.KindLost, Subject: diagnosis.AboutHost(h.Name), Mutable: true}
+	if host.State == diagnosis.HostFenced || host.State == diagnosis.HostOff {
+		f.Title = diagnosis.It("is powered off, and takes no VMs")
+		f.Steps = []string{diagnosis.WithPowerOn("when it is ready for use, power it on", h.Name, host.CanPowerOn)}
 		return f
 	}
-	f.Title = report.Its("guard has sent no heartbeat to the leader").For(h.Silent)
+	f.Title = diagnosis.Its("guard has sent no heartbeat to the leader").For(h.Silent)
 	f.Steps = []string{
 		fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name),
-		report.WithPowerOn("If it is off, power it on", h.Name, host.CanPowerOn),
+		diagnosis.WithPowerOn("If it is off, power it on", h.Name, host.CanPowerOn),
 	}
 	return f
 }
 
-func printLosses(p *terminal.Printer, s report.Status) {
+func printLosses(p *terminal.Printer, s diagnosis.Status) {
 	lines := terminal.Printer{Style: p.Style}
 	if guarded := GuardedHosts.Of(s.Extra); len(guarded) > 0 {
 		heard := len(slices.DeleteFunc(slices.Clone(guarded), func(h GuardedHost) bool { return !h.Heard }))
@@ -141,9 +141,9 @@ func printLosses(p *terminal.Printer, s report.Status) {
 	p.Paragraph(&lines)
 }
 
-var guestsDown = report.Metric{
+var guestsDown = diagnosis.Metric{
 	Name: "guests_down", Help: "Virtual machines of a lost node or host that do not run again yet. Missing once the host is in use and none of them is down.", Labels: []string{"service", "host"},
-	Collect: func(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+	Collect: func(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 		for _, h := range LostHosts.Of(s.Extra) {
 			if h.loss.IsUnfinished() {
 				gauge(float64(h.Down), h.Service, h.Name)

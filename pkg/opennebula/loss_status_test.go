@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -26,13 +26,13 @@ func withRow(t *testing.T, command func(*core.State) (core.SetRow, error), age t
 	return snapshot
 }
 
-func statusOfLoss(t *testing.T, loss Loss, age time.Duration) report.Status {
+func statusOfLoss(t *testing.T, loss Loss, age time.Duration) diagnosis.Status {
 	t.Helper()
 	put := func(s *core.State) (core.SetRow, error) { return Losses.Put(s, LossKey("front", "n1"), loss) }
-	return report.NewStatus(withRow(t, put, age), []report.Feature{Status})
+	return diagnosis.NewStatus(withRow(t, put, age), []diagnosis.Feature{Status})
 }
 
-func problemTexts(s report.Status) string {
+func problemTexts(s diagnosis.Status) string {
 	var texts []string
 	for _, p := range s.Problems {
 		if p.Kind == "guests" || p.Kind == "locks" || p.Kind == "unconfirmed" {
@@ -93,7 +93,7 @@ func TestRemainingVMOutlastsItsLoss(t *testing.T) {
 	}
 	down := -1.0
 	guestsDown.Collect(op.Snapshot{}, status, func(value float64, _ ...string) { down = value })
-	isMutable := slices.ContainsFunc(status.Problems, func(p report.Problem) bool { return p.Kind == "guests" && p.Mutable })
+	isMutable := slices.ContainsFunc(status.Problems, func(p diagnosis.Problem) bool { return p.Kind == "guests" && p.Mutable })
 	if down != 1 || !isMutable {
 		t.Errorf("the metric is %v, and the problem can be muted: %t", down, isMutable)
 	}
@@ -106,7 +106,7 @@ func TestStatusNamesUnconfirmedVMsOfThePresentVolumeOnly(t *testing.T) {
 		service := snapshot.State.Services["front"]
 		service.TurnedBack = core.TurnedBack{Cause: core.TurnRestore, At: turn, Compared: true}
 		snapshot.State.Services["front"] = service
-		if got := problemTexts(report.NewStatus(snapshot, []report.Feature{Status})); got != want {
+		if got := problemTexts(diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})); got != want {
 			t.Errorf("turned at %d: %q, want %q", turn, got, want)
 		}
 		if now := UnconfirmedOf(&snapshot.State, "front"); !now.Has(7) || now.Has(8) != (turn == 6) || now.IsEmpty() {
@@ -177,7 +177,7 @@ func TestVMsWaitForTheComparisonAfterARollback(t *testing.T) {
 	service := snapshot.State.Services["front"]
 	service.TurnedBack = core.TurnedBack{Cause: core.TurnRollback, At: 5}
 	snapshot.State.Services["front"] = service
-	got := problemTexts(report.NewStatus(snapshot, []report.Feature{Status}))
+	got := problemTexts(diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}))
 	if !strings.Contains(got, "until it has compared the older database") || strings.Contains(got, loss.Obstacle) {
 		t.Errorf("got %q, want the comparison as the only cause", got)
 	}

@@ -3,22 +3,22 @@ package opennebula
 import (
 	"fmt"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // OwnUnmonitored lists the front-ends that do not monitor all of their enabled hosts, as reported by their holders.
 const OwnUnmonitored op.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
 
 // MonitoringAlert is raised by the holder of a front-end that does not monitor all of its enabled hosts.
-var MonitoringAlert = report.Alert{Kind: report.KindMonitoring, Title: "OpenNebula does not monitor all hosts", Check: checkMonitoring}
+var MonitoringAlert = diagnosis.Alert{Kind: diagnosis.KindMonitoring, Title: "OpenNebula does not monitor all hosts", Check: checkMonitoring}
 
-func checkMonitoring(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {
+func checkMonitoring(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, svc := range s.Services {
 		name := core.ServiceName(svc.Name)
-		if svc.State == report.StateRunning {
+		if svc.State == diagnosis.StateRunning {
 			OwnUnmonitored.Of(snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra)[name].addProblem(svc.Name, list)
 		}
 	}
@@ -57,17 +57,17 @@ func (u Unmonitored) Steps(service string) []string {
 	return []string{fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", service), "Then: " + MonitoringAdvice(u.Hosts[0])}
 }
 
-func (u Unmonitored) addProblem(service string, list *report.Problems) {
+func (u Unmonitored) addProblem(service string, list *diagnosis.Problems) {
 	if len(u.Hosts) == 0 {
 		return
 	}
-	rank := report.RankAtRisk
+	rank := diagnosis.RankAtRisk
 	if u.Monitored == 0 {
-		rank = report.RankServiceDown
+		rank = diagnosis.RankServiceDown
 	}
-	list.Report(rank, report.Finding{
-		Kind: report.KindMonitoring, Subject: report.AboutService(service),
-		Title:  report.Fact("%s", u.Headline()),
+	list.Report(rank, diagnosis.Finding{
+		Kind: diagnosis.KindMonitoring, Subject: diagnosis.AboutService(service),
+		Title:  diagnosis.Fact("%s", u.Headline()),
 		Cause:  u.Reason,
 		Effect: UnmonitoredMeans,
 		Steps:  u.Steps(service),

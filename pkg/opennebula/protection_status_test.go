@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -40,7 +41,7 @@ func TestStatusShowsNoOutdatedProtection(t *testing.T) {
 		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
 		c.change(&snapshot)
 
-		status := report.NewStatus(snapshot, []report.Feature{ProtectionStatus})
+		status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{ProtectionStatus})
 		text := written(t, func(w io.Writer) error { return report.StatusText(w, status, terminal.Style{}) })
 		if !strings.Contains(text, c.want) {
 			t.Errorf("%s: want %q in %s", name, c.want, text)
@@ -50,7 +51,7 @@ func TestStatusShowsNoOutdatedProtection(t *testing.T) {
 			metric.Collect(snapshot, status, func(value float64, labels ...string) { values[metric.Name+" "+strings.Join(labels, " ")] = value })
 		}
 		protected, isExported := values["protection_vms front protected"]
-		if values["protection_known front"] != report.Number(c.isCurrent) || isExported != c.isCurrent || (isExported && protected != 23) {
+		if values["protection_known front"] != diagnosis.Number(c.isCurrent) || isExported != c.isCurrent || (isExported && protected != 23) {
 			t.Errorf("%s: the metrics are %v", name, values)
 		}
 	}

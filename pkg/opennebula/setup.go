@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -52,7 +53,7 @@ type SetupChecks struct {
 
 // NewSetupChecks returns the report for a daemon's response.
 func NewSetupChecks(service core.ServiceName, done SetupDone) SetupChecks {
-	r := SetupChecks{Schema: report.Schema, Service: string(service), Checks: []report.Check{}}
+	r := SetupChecks{Schema: diagnosis.Schema, Service: string(service), Checks: []report.Check{}}
 	for _, check := range done.Checks {
 		r.Checks = append(r.Checks, report.Check{Node: string(done.Node), Name: check.What, OK: check.OK, Text: check.Text, Note: check.Note})
 		if !check.OK {

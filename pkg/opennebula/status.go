@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // What the holder of a front-end reports about it, in op.Own.
@@ -25,13 +25,13 @@ const (
 )
 
 // Status is this feature's part of a status.
-var Status = report.Feature{
-	Fields: []report.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []report.Member{Forecasts},
-	Describe: describe, Problems: problems, Print: printLosses, Metrics: []report.Metric{guestsDown},
-	Alerts: []report.Alert{DriverAlert, MonitoringAlert, crashAlert},
+var Status = diagnosis.Feature{
+	Fields: []diagnosis.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []diagnosis.Member{Forecasts},
+	Describe: describe, Problems: problems, Print: printLosses, Metrics: []diagnosis.Metric{guestsDown},
+	Alerts: []diagnosis.Alert{DriverAlert, MonitoringAlert, crashAlert},
 }
 
-func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
+func problems(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	lossProblems(snapshot, s, list)
 	stoppedProblems(snapshot, list)
 	autoSetupProblems(snapshot, list)
@@ -39,35 +39,35 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 		own := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra
 		name := core.ServiceName(svc.Name)
 		if left := OwnRepairs.Of(own)[name]; left.Count > 0 {
-			list.Report(report.RankAtRisk, report.Finding{
-				Kind: "repair", Subject: report.AboutService(name),
-				Title: report.Fact("a failure has left something to repair in OpenNebula"),
+			list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
+				Kind: "repair", Subject: diagnosis.AboutService(name),
+				Title: diagnosis.Fact("a failure has left something to repair in OpenNebula"),
 				Cause: andMore(left.First, left.Count),
 				Steps: []string{"`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe"},
 			})
 		}
 		awaitsRepair := snapshot.State.Services[name].Grant.AwaitsRepair()
-		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && (svc.State == report.StateStarting || awaitsRepair) {
+		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && (svc.State == diagnosis.StateStarting || awaitsRepair) {
 			problem := failedUnitProblem(svc, units)
 			if awaitsRepair {
 				problem.Effect = "" // the service's own problem says what follows
 			}
-			list.Report(report.RankServiceDown, problem)
+			list.Report(diagnosis.RankServiceDown, problem)
 		}
 		if slices.Contains(OwnUnconnected.Of(own), name) {
-			list.Report(report.RankNotice, report.Finding{
-				Kind: "restart", Subject: report.AboutService(name),
-				Title: report.Fact("OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container"),
+			list.Report(diagnosis.RankNotice, diagnosis.Finding{
+				Kind: "restart", Subject: diagnosis.AboutService(name),
+				Title: diagnosis.Fact("OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container"),
 				Steps: []string{"when a short outage is acceptable: `keepone service restart " + svc.Name + "`"},
 			})
 		}
 	}
 }
 
-func failedUnitProblem(svc report.Service, units []string) report.Finding {
-	return report.Finding{
-		Kind: "unit", Subject: report.AboutService(svc.Name),
-		Title:  report.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), phrase.Plural(len(units), "has", "have")),
+func failedUnitProblem(svc diagnosis.Service, units []string) diagnosis.Finding {
+	return diagnosis.Finding{
+		Kind: "unit", Subject: diagnosis.AboutService(svc.Name),
+		Title:  diagnosis.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), phrase.Plural(len(units), "has", "have")),
 		Effect: "When the start times out, keepone tries again",
 		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log show the cause", svc.Holder, units[0])},
 	}

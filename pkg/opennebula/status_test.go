@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -25,7 +26,7 @@ func TestRepairsInStatus(t *testing.T) {
 		Facts: op.Facts{Quorum: true, Own: map[core.NodeName]op.Own{"n2": own}},
 	}
 	problem := func() string {
-		for _, p := range report.NewStatus(snapshot, []report.Feature{Status}).Problems {
+		for _, p := range diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Problems {
 			if strings.Contains(p.Next, "opennebula reconcile one") {
 				return p.About + ": " + p.Text
 			}
@@ -56,19 +57,19 @@ func TestOwnOfReleasedVersions(t *testing.T) {
 		}
 		snapshot := reporttest.Healthy()
 		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
-		if found := report.NewStatus(snapshot, []report.Feature{Status}).Problems; len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
+		if found := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Problems; len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
 			t.Errorf("%s: %+v", member, found)
 		}
 	}
 }
 
 // statusWith returns the text of the status of a healthy cluster whose holder reports own.
-func statusWith(t *testing.T, phase core.Phase, own op.Own) (string, report.Status) {
+func statusWith(t *testing.T, phase core.Phase, own op.Own) (string, diagnosis.Status) {
 	t.Helper()
 	snapshot := reporttest.Healthy()
 	snapshot.State.Services["front"].Grant.Phase = phase
 	snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
-	status := report.NewStatus(snapshot, []report.Feature{Status})
+	status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
 	var text strings.Builder
 	if err := report.StatusText(&text, status, terminal.Style{}); err != nil {
 		t.Fatal(err)

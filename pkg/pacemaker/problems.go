@@ -4,22 +4,22 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 const controllerAgent = "ocf:keepone:controller"
 
 // problems returns what is wrong with Pacemaker, as the node by sees it. maintenance says whether keepone's
 // maintenance mode is on, which also sets Pacemaker's.
-func (p *Cluster) problems(by string, maintenance bool) []report.Finding {
+func (p *Cluster) problems(by string, maintenance bool) []diagnosis.Finding {
 	list := p.daemonProblems(by)
 	isKnown := p.Age >= 0
 	if isKnown {
 		list = append(list, p.configurationProblems(maintenance)...)
 	}
 	for i := range list {
-		list[i].Subject = report.Subject{Kind: report.SubjectPacemaker}
+		list[i].Subject = diagnosis.Subject{Kind: diagnosis.SubjectPacemaker}
 	}
 	if isKnown {
 		list = append(list, p.resourceProblems()...)
@@ -28,35 +28,35 @@ func (p *Cluster) problems(by string, maintenance bool) []report.Finding {
 }
 
 // daemonProblems reports a corosync or Pacemaker that does not work on the node by.
-func (p *Cluster) daemonProblems(by string) []report.Finding {
-	var list []report.Finding
+func (p *Cluster) daemonProblems(by string) []diagnosis.Finding {
+	var list []diagnosis.Finding
 	switch {
 	case p.CorosyncQuorate == nil:
-		list = append(list, report.Finding{
+		list = append(list, diagnosis.Finding{
 			Kind:  "pacemaker",
-			Title: report.Fact("corosync on %s does not respond, so its quorum is not known", by),
+			Title: diagnosis.Fact("corosync on %s does not respond, so its quorum is not known", by),
 			Steps: []string{"on " + by + ": `systemctl status corosync`, `corosync-quorumtool -s`"},
 		})
 	case !*p.CorosyncQuorate:
-		list = append(list, report.Finding{
-			Kind:   report.KindQuorum,
-			Title:  report.Fact("corosync on %s has no quorum", by),
+		list = append(list, diagnosis.Finding{
+			Kind:   diagnosis.KindQuorum,
+			Title:  diagnosis.Fact("corosync on %s has no quorum", by),
 			Effect: "Pacemaker starts nothing there. With no-quorum-policy=stop it also stops the services",
 			Steps:  []string{"power on the missing nodes, or repair their links"},
 		})
 	}
 	if p.Age < 0 || p.Problem != "" {
-		list = append(list, report.Finding{
+		list = append(list, diagnosis.Finding{
 			Kind:  "pacemaker",
-			Title: report.Fact("Pacemaker on %s does not respond", by),
+			Title: diagnosis.Fact("Pacemaker on %s does not respond", by),
 			Cause: p.Problem,
 			Steps: []string{"on " + by + ": `systemctl status pacemaker`, `crm_mon -1`"},
 		})
 	}
 	if p.Age >= 0 && p.DC == "" {
-		list = append(list, report.Finding{
+		list = append(list, diagnosis.Finding{
 			Kind:   "pacemaker",
-			Title:  report.Fact("Pacemaker has no DC"),
+			Title:  diagnosis.Fact("Pacemaker has no DC"),
 			Effect: "Nothing is started or moved",
 			Wait:   true,
 			Steps:  []string{"wait a few seconds for an election, then run `keepone status` again"},
@@ -66,34 +66,34 @@ func (p *Cluster) daemonProblems(by string) []report.Finding {
 }
 
 // configurationProblems reports properties and missing resources that prevent a failover.
-func (p *Cluster) configurationProblems(maintenance bool) []report.Finding {
+func (p *Cluster) configurationProblems(maintenance bool) []diagnosis.Finding {
 	const showsOthers = "`keepone pacemaker setup --check` shows other differences"
-	var list []report.Finding
+	var list []diagnosis.Finding
 	if p.MaintenanceMode {
 		command := "`pcs property set maintenance-mode=false`"
 		if maintenance {
 			command = "`keepone maintenance off`, which turns off Pacemaker's maintenance mode too"
 		}
-		list = append(list, report.Finding{
+		list = append(list, diagnosis.Finding{
 			Kind:   "maintenance",
-			Title:  report.Fact("Pacemaker is in maintenance-mode"),
+			Title:  diagnosis.Fact("Pacemaker is in maintenance-mode"),
 			Effect: "Nothing is started, stopped or monitored",
 			Steps:  []string{"when the work is done: " + command},
 		})
 	}
 	if !p.StonithEnabled {
-		list = append(list, report.Finding{
+		list = append(list, diagnosis.Finding{
 			Kind:   "stonith",
-			Title:  report.Fact("stonith-enabled is false"),
+			Title:  diagnosis.Fact("stonith-enabled is false"),
 			Effect: "Pacemaker would start a service again before the lost node is fenced. keepone refuses that start",
 			Steps:  []string{"`pcs property set stonith-enabled=true`. " + showsOthers},
 		})
 	}
 	for _, agent := range []string{controllerAgent, "stonith:fence_keepone"} {
 		if !slices.ContainsFunc(p.Resources, func(r Resource) bool { return r.Agent == agent }) {
-			list = append(list, report.Finding{
+			list = append(list, diagnosis.Finding{
 				Kind:  "setup",
-				Title: report.Fact("Pacemaker has no resource for %s", agent),
+				Title: diagnosis.Fact("Pacemaker has no resource for %s", agent),
 				Steps: []string{"`keepone pacemaker setup` prints the command that adds it. " + showsOthers},
 			})
 		}
@@ -101,8 +101,8 @@ func (p *Cluster) configurationProblems(maintenance bool) []report.Finding {
 	return list
 }
 
-func (p *Cluster) resourceProblems() []report.Finding {
-	var list []report.Finding
+func (p *Cluster) resourceProblems() []diagnosis.Finding {
+	var list []diagnosis.Finding
 	var disabled []string // already reported
 	for _, r := range p.Resources {
 		list = append(list, p.stateProblems(r)...)
@@ -112,9 +112,9 @@ func (p *Cluster) resourceProblems() []report.Finding {
 		}
 	}
 	for _, b := range p.Bans {
-		list = append(list, report.Finding{
+		list = append(list, diagnosis.Finding{
 			Kind: "ban", Subject: aboutResource(b.Resource),
-			Title: report.It("can't run on %s", b.Node),
+			Title: diagnosis.It("can't run on %s", b.Node),
 			Cause: "a command such as `pcs resource move` or `ban` has left a constraint",
 			Steps: []string{"if you don't need the constraint: `pcs resource clear " + b.Resource + "`"},
 		})
@@ -123,46 +123,46 @@ func (p *Cluster) resourceProblems() []report.Finding {
 }
 
 // stateProblems reports a resource that is blocked, has failed, or is not managed.
-func (p *Cluster) stateProblems(r Resource) []report.Finding {
+func (p *Cluster) stateProblems(r Resource) []diagnosis.Finding {
 	nodes := strings.Join(r.Nodes, ", ")
 	switch {
 	case r.Blocked:
-		return []report.Finding{{
+		return []diagnosis.Finding{{
 			Kind: "failed", Subject: aboutResource(r.ID),
-			Title: report.It("is blocked"),
+			Title: diagnosis.It("is blocked"),
 			Cause: "Pacemaker could not stop it",
 			Steps: []string{"find out why on " + terminal.Dash(nodes), "Then: `pcs resource cleanup " + r.ID + "`"},
 		}}
 	case r.Failed:
-		return []report.Finding{{
+		return []diagnosis.Finding{{
 			Kind: "failed", Subject: aboutResource(r.ID),
-			Title: report.It("failed on %s", nodes),
+			Title: diagnosis.It("failed on %s", nodes),
 			Wait:  true,
 			Steps: []string{"wait: Pacemaker tries again. `crm_mon -1rf` shows the reason"},
 		}}
 	case !r.Managed && !p.MaintenanceMode:
-		return []report.Finding{{
+		return []diagnosis.Finding{{
 			Kind: "unmanaged", Subject: aboutResource(r.ID),
-			Title: report.Fact("Pacemaker does not manage it"),
+			Title: diagnosis.Fact("Pacemaker does not manage it"),
 			Steps: []string{"when the work is done: `pcs resource manage " + r.ID + "`"},
 		}}
 	}
 	return nil
 }
 
-func disabledProblem(r Resource) report.Finding {
-	f := report.Finding{
+func disabledProblem(r Resource) diagnosis.Finding {
+	f := diagnosis.Finding{
 		Kind: "disabled", Subject: aboutResource(r.Disabled),
-		Title: report.It("is disabled in Pacemaker, so it does not start"),
+		Title: diagnosis.It("is disabled in Pacemaker, so it does not start"),
 		Steps: []string{"when the work is done: `pcs resource enable " + r.Disabled + "`"},
 	}
 	if r.Agent == controllerAgent {
-		f.Title = report.It("is disabled in Pacemaker")
+		f.Title = diagnosis.It("is disabled in Pacemaker")
 		f.Effect = "Running services continue, but can't move to another node"
 	}
 	return f
 }
 
-func aboutResource(id string) report.Subject {
-	return report.Subject{Kind: report.SubjectResource, Name: id}
+func aboutResource(id string) diagnosis.Subject {
+	return diagnosis.Subject{Kind: diagnosis.SubjectResource, Name: id}
 }

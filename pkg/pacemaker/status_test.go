@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -82,7 +83,7 @@ func TestPacemakerMaintenanceAdvice(t *testing.T) {
 	for own, want := range map[bool]string{false: "`pcs property set maintenance-mode=false`", true: "`keepone maintenance off`, which turns off Pacemaker's maintenance mode too"} {
 		snapshot := managed()
 		FactsOf.Of(snapshot.Facts.Extra).Maintenance, snapshot.State.Maintenance.On = true, own
-		if !slices.ContainsFunc(status(snapshot).Problems, func(p report.Problem) bool { return p.Next == "when the work is done: "+want }) {
+		if !slices.ContainsFunc(status(snapshot).Problems, func(p diagnosis.Problem) bool { return p.Next == "when the work is done: "+want }) {
 			t.Errorf("keepone's own: %t: nothing says %q", own, want)
 		}
 	}
@@ -93,8 +94,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func status(snapshot op.Snapshot) report.Status {
-	return report.NewStatus(snapshot, []report.Feature{Status})
+func status(snapshot op.Snapshot) diagnosis.Status {
+	return diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
 }
 
 func TestGolden(t *testing.T) {

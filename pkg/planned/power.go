@@ -6,11 +6,11 @@ import (
 	"io"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // The methods of the power plan.
@@ -248,7 +248,7 @@ func NewPowerReport(snapshot op.Snapshot) PowerReport {
 		s.Step, s.Text = string(o.Step), o.Doing()
 	}
 	s.Findings = currentUPSFindings(snapshot)
-	return PowerReport{report.Schema, s}
+	return PowerReport{diagnosis.Schema, s}
 }
 
 // PowerText writes a PowerReport as text.

@@ -6,31 +6,31 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // addPowerProblems adds what the UPSes report now, and what keepone does about it.
-func addPowerProblems(snapshot op.Snapshot, list *report.Problems) {
+func addPowerProblems(snapshot op.Snapshot, list *diagnosis.Problems) {
 	power := CurrentPower(&snapshot.State)
 	status := NewPowerReport(snapshot).Power
 	if start := localStart(snapshot); start != nil {
 		// The missing quorum follows from this problem, so this one comes first.
-		others := list[report.RankNoQuorum]
-		list[report.RankNoQuorum] = nil
-		list.Report(report.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))
-		list.Add(report.RankNoQuorum, others...)
+		others := list[diagnosis.RankNoQuorum]
+		list[diagnosis.RankNoQuorum] = nil
+		list.Report(diagnosis.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))
+		list.Add(diagnosis.RankNoQuorum, others...)
 	} else if power.Order != nil {
-		list.Report(report.RankServiceDown, shutdownProblem(power.Order, snapshot.Facts.Quorum))
+		list.Report(diagnosis.RankServiceDown, shutdownProblem(power.Order, snapshot.Facts.Quorum))
 	}
 	for _, u := range status.UPSes {
 		if u.Problem != "" {
-			list.Report(report.RankAtRisk, report.Finding{
-				Kind: "ups", Subject: report.AboutCluster(),
-				Title: report.Fact("the UPS %s can't be read", u.Name),
+			list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
+				Kind: "ups", Subject: diagnosis.AboutCluster(),
+				Title: diagnosis.Fact("the UPS %s can't be read", u.Name),
 				Cause: u.Problem,
 				Steps: []string{"check upsd and its driver: `upsc " + u.Name + "`. Until then keepone does not notice a power cut"},
 			})
@@ -41,17 +41,17 @@ func addPowerProblems(snapshot op.Snapshot, list *report.Problems) {
 	}
 	for _, u := range status.UPSes {
 		if u.Ignored && u.Problem == "" {
-			list.Report(report.RankAtRisk, ignoredProblem(u))
+			list.Report(diagnosis.RankAtRisk, ignoredProblem(u))
 		}
 	}
 	if draining := onBattery(status.UPSes, power); len(draining) > 0 {
-		list.Report(report.RankAtRisk, onBatteryProblem(draining, snapshot.State.Spec.Power, status.Asleep))
+		list.Report(diagnosis.RankAtRisk, onBatteryProblem(draining, snapshot.State.Spec.Power, status.Asleep))
 	} else if len(power.Asleep) > 0 {
-		list.Report(report.RankNotice, report.Finding{
-			Kind: KindPower, Subject: report.AboutCluster(),
-			Title:   report.Fact("nodes were powered off to save the battery"),
+		list.Report(diagnosis.RankNotice, diagnosis.Finding{
+			Kind: diagnosis.KindPower, Subject: diagnosis.AboutCluster(),
+			Title:   diagnosis.Fact("nodes were powered off to save the battery"),
 			Cause:   power.Asleep[0].Doing(),
-			Expects: report.Expected{Absent: status.Asleep},
+			Expects: diagnosis.Expected{Absent: status.Asleep},
 		})
 	}
 }
@@ -74,17 +74,17 @@ func onBattery(readings []UPS, power Power) []UPS {
 	return all
 }
 
-func ignoredProblem(u UPS) report.Finding {
-	return report.Finding{
-		Kind: "ups", Subject: report.AboutCluster(),
-		Title: report.Fact("the UPS %s is ignored", u.Name),
+func ignoredProblem(u UPS) diagnosis.Finding {
+	return diagnosis.Finding{
+		Kind: "ups", Subject: diagnosis.AboutCluster(),
+		Title: diagnosis.Fact("the UPS %s is ignored", u.Name),
 		Cause: fmt.Sprintf("it has reported the state %q since the cluster started. keepone acts on it again when that changes", u.State),
 		Steps: []string{"check the mains power, the UPS and its driver: `upsc " + u.Name + "`", "If the battery really is running out: `keepone power off`"},
 	}
 }
 
 // onBatteryProblem returns the finding for some UPSes without mains power. spec may be nil.
-func onBatteryProblem(draining []UPS, spec *core.PowerSpec, asleep []string) report.Finding {
+func onBatteryProblem(draining []UPS, spec *core.PowerSpec, asleep []string) diagnosis.Finding {
 	var names []string
 	for _, u := range draining {
 		names = append(names, u.Name)
@@ -93,12 +93,12 @@ func onBatteryProblem(draining []UPS, spec *core.PowerSpec, asleep []string) rep
 	if spec != nil {
 		when = lowCondition(spec)
 	}
-	f := report.Finding{
-		Kind: KindPower, Subject: report.AboutCluster(), Pressing: true,
-		Title:   report.Fact(core.OnBattery),
+	f := diagnosis.Finding{
+		Kind: diagnosis.KindPower, Subject: diagnosis.AboutCluster(), Pressing: true,
+		Title:   diagnosis.Fact(core.OnBattery),
 		Cause:   names[0] + " has no mains power",
 		Steps:   []string{"check the mains power. keepone shuts the cluster down by itself " + when},
-		Expects: report.Expected{Absent: asleep},
+		Expects: diagnosis.Expected{Absent: asleep},
 	}
 	if len(names) > 1 {
 		f.Cause = terminal.Names(names, "and") + " have no mains power"
@@ -120,16 +120,16 @@ var (
 )
 
 // localStartProblem explains why a node without a leader has not started the cluster yet.
-func localStartProblem(node core.NodeName, start *Shutdown) report.Finding {
-	f := report.Finding{
-		Kind: KindPower, Subject: report.AboutCluster(), Pressing: true, Wait: true,
-		Title:   report.Fact("the other nodes are being powered on by %s", node),
+func localStartProblem(node core.NodeName, start *Shutdown) diagnosis.Finding {
+	f := diagnosis.Finding{
+		Kind: diagnosis.KindPower, Subject: diagnosis.AboutCluster(), Pressing: true, Wait: true,
+		Title:   diagnosis.Fact("the other nodes are being powered on by %s", node),
 		Cause:   start.Waits,
 		Steps:   wakeSteps,
-		Expects: report.Expected{Cluster: true},
+		Expects: diagnosis.Expected{Cluster: true},
 	}
 	if start.Step == StepCharge {
-		f.Title = report.Fact(waitsForBattery)
+		f.Title = diagnosis.Fact(waitsForBattery)
 		f.Effect = string(node) + " then powers on the other nodes"
 		f.Steps = chargeSteps
 	}
@@ -137,29 +137,29 @@ func localStartProblem(node core.NodeName, start *Shutdown) report.Finding {
 }
 
 // shutdownProblem reports a shutdown of the cluster, or the start after it.
-func shutdownProblem(s *Shutdown, hasQuorum bool) report.Finding {
-	f := report.Finding{
-		Kind: KindPower, Subject: report.AboutCluster(), Pressing: true, Wait: true, Planned: s.By != "",
-		Title: report.Fact("the cluster is starting after a shutdown"),
+func shutdownProblem(s *Shutdown, hasQuorum bool) diagnosis.Finding {
+	f := diagnosis.Finding{
+		Kind: diagnosis.KindPower, Subject: diagnosis.AboutCluster(), Pressing: true, Wait: true, Planned: s.By != "",
+		Title: diagnosis.Fact("the cluster is starting after a shutdown"),
 		Cause: s.Doing(),
 		Steps: []string{"wait: keepone starts the front-end and the VMs by itself"},
 		// Only the last step loses the quorum on purpose. No other step continues without one.
-		Expects: report.Expected{Cluster: hasQuorum || s.Step == StepOff},
+		Expects: diagnosis.Expected{Cluster: hasQuorum || s.Step == StepOff},
 	}
 	switch {
 	case s.Drill && s.Stops():
-		f.Title = report.Fact("power drill: the cluster is stopping, as requested by %s", event.Person(s.By))
+		f.Title = diagnosis.Fact("power drill: the cluster is stopping, as requested by %s", event.Person(s.By))
 		f.Steps = []string{"wait: no node is powered off, and keepone then starts everything again"}
 	case s.Drill:
-		f.Title = report.Fact("power drill: the cluster is starting again")
+		f.Title = diagnosis.Fact("power drill: the cluster is starting again")
 	case s.Stops() && s.By == "":
-		f.Title = report.Fact("%s, so the cluster is shutting down", core.BatteryIsLow)
+		f.Title = diagnosis.Fact("%s, so the cluster is shutting down", core.BatteryIsLow)
 		f.Steps = []string{"wait: the cluster starts by itself when the power is back"}
 	case s.Stops():
-		f.Title = report.Fact("the cluster is shutting down, as requested by %s", event.Person(s.By))
+		f.Title = diagnosis.Fact("the cluster is shutting down, as requested by %s", event.Person(s.By))
 		f.Steps = []string{"wait until the nodes are off. To start the cluster again, power on any node"}
 	case s.Step == StepCharge:
-		f.Title = report.Fact(waitsForBattery)
+		f.Title = diagnosis.Fact(waitsForBattery)
 		f.Cause = s.Waits
 		f.Steps = chargeSteps
 	}
@@ -167,7 +167,7 @@ func shutdownProblem(s *Shutdown, hasQuorum bool) report.Finding {
 }
 
 // explainStops replaces the reason of each service that a shutdown has stopped.
-func explainStops(order *Shutdown, s *report.Status) {
+func explainStops(order *Shutdown, s *diagnosis.Status) {
 	reason := "stopped for the shutdown of the cluster"
 	switch {
 	case order.Drill:
@@ -177,7 +177,7 @@ func explainStops(order *Shutdown, s *report.Status) {
 	}
 	for i := range s.Services {
 		svc := &s.Services[i]
-		isStopped := svc.State == report.StateStopped || svc.State == report.StateStopping
+		isStopped := svc.State == diagnosis.StateStopped || svc.State == diagnosis.StateStopping
 		if isStopped && slices.Contains(order.Services, core.ServiceName(svc.Name)) {
 			svc.Reason = reason
 		}

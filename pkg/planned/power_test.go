@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -112,10 +112,10 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 			if strings.Contains(text, "To start without") != strings.Contains(c.text, "To start without") {
 				t.Errorf("the advice is wrong: %q", text)
 			}
-			var list report.Problems
+			var list diagnosis.Problems
 			addPowerProblems(snapshot, &list)
 			got := slices.Concat(list[:]...)
-			if !slices.EqualFunc(got, c.problems, func(p report.Problem, want string) bool { return strings.HasPrefix(p.Text, want) }) {
+			if !slices.EqualFunc(got, c.problems, func(p diagnosis.Problem, want string) bool { return strings.HasPrefix(p.Text, want) }) {
 				t.Errorf("the problems are %+v", got)
 			}
 		})
@@ -125,8 +125,8 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 // The advice for a missing quorum is to switch the nodes on, which is wrong while the battery is empty.
 func TestWaitForTheBatteryExplainsTheMissingQuorum(t *testing.T) {
 	snapshot := powerCase{noLeader: true, start: &LocalStart{Step: StepCharge, Waits: "u has no mains"}}.snapshot(t)
-	cards := report.NewStatus(snapshot, []report.Feature{Status}).Cards
-	if len(cards) != 1 || cards[0].ID != KindPower || !strings.Contains(strings.Join(cards[0].Steps, " "), "keepone power on") {
+	cards := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Cards
+	if len(cards) != 1 || cards[0].ID != diagnosis.KindPower || !strings.Contains(strings.Join(cards[0].Steps, " "), "keepone power on") {
 		t.Errorf("the cards are %+v", cards)
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // RollStatus is how far a roll is.
@@ -33,30 +33,30 @@ func newRollStatus(r Roll) *RollStatus {
 
 var haltedSteps = []string{"fix the cause", "Then: `keepone roll resume`", "To end the roll instead: `keepone roll stop`"}
 
-func addRollProblem(r Roll, list *report.Problems) {
+func addRollProblem(r Roll, list *diagnosis.Problems) {
 	if !r.Active() {
 		return
 	}
 	node := []string{string(r.Node)}
-	f := report.Finding{Kind: KindRoll, Subject: report.AboutCluster()}
+	f := diagnosis.Finding{Kind: KindRoll, Subject: diagnosis.AboutCluster()}
 	if r.Step != StepCheck { // before that the roll has not touched the node
-		f.Expects = report.Expected{Absent: node}
+		f.Expects = diagnosis.Expected{Absent: node}
 	}
 	headline, detail := r.progress()
-	f.Title, f.Cause = report.Fact("%s", headline), detail
+	f.Title, f.Cause = diagnosis.Fact("%s", headline), detail
 	switch r.State() {
 	case RollHalted:
 		f.Pressing = true
-		f.Expects = report.Expected{Drained: node} // its loss is no longer planned
+		f.Expects = diagnosis.Expected{Drained: node} // its loss is no longer planned
 		f.Effect = "The roll's task on each node: " + r.What()
 		f.Steps = haltedSteps
-		list.Report(report.RankAtRisk, f)
+		list.Report(diagnosis.RankAtRisk, f)
 	case RollStopping:
-		list.Report(report.RankNotice, f)
+		list.Report(diagnosis.RankNotice, f)
 	default:
-		f.Title = report.Fact("a roll of %s is at %s", event.Person(r.By), headline)
+		f.Title = diagnosis.Fact("a roll of %s is at %s", event.Person(r.By), headline)
 		f.Effect = "The roll's task on each node: " + r.What()
-		list.Report(report.RankNotice, f)
+		list.Report(diagnosis.RankNotice, f)
 	}
 }
 
@@ -138,7 +138,7 @@ const (
 // NewRollReport describes a roll, which may be the zero one.
 func NewRollReport(r Roll) RollReport {
 	if r.Node == "" {
-		return RollReport{Schema: report.Schema}
+		return RollReport{Schema: diagnosis.Schema}
 	}
 	if r.State() != RollPlanned { // only its operator gets a plan
 		r.StartRoll = r.Public()
@@ -150,7 +150,7 @@ func NewRollReport(r Roll) RollReport {
 	if details.State != RollPlanned {
 		details.Text = r.Progress()
 	}
-	return RollReport{Schema: report.Schema, Roll: details}
+	return RollReport{Schema: diagnosis.Schema, Roll: details}
 }
 
 func rollNodes(r Roll) []RollNode {

@@ -1,8 +1,8 @@
 package planned
 
 import (
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 var (
@@ -13,12 +13,12 @@ var (
 )
 
 // Status is this feature's part of a status.
-var Status = report.Feature{
-	Fields: []report.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
+var Status = diagnosis.Feature{
+	Fields: []diagnosis.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
 	Metrics: metrics,
 }
 
-func describe(snapshot op.Snapshot, s *report.Status) {
+func describe(snapshot op.Snapshot, s *diagnosis.Status) {
 	if r := CurrentRoll(&snapshot.State); r.Active() {
 		RollOf.Set(&s.Extra, newRollStatus(r))
 	}
@@ -32,11 +32,10 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 
 // The kinds of this feature's problems.
 const (
-	KindRoll  = "roll"
-	KindPower = report.KindPower
+	KindRoll = "roll"
 )
 
-func problems(snapshot op.Snapshot, _ report.Status, list *report.Problems) {
+func problems(snapshot op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
 	addRollProblem(CurrentRoll(&snapshot.State), list)
 	addUPSFindings(snapshot, list)
 	addPowerProblems(snapshot, list)

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -146,7 +146,7 @@ func TestUPSFindingsInTheStatus(t *testing.T) {
 	site := fitSite()
 	site.a.CanCutAndReturn = false
 	site.a.ReplaceBattery = true
-	status := report.NewStatus(site.snapshot(), []report.Feature{Status})
+	status := diagnosis.NewStatus(site.snapshot(), []diagnosis.Feature{Status})
 	for id, want := range map[string]core.Severity{"ups-command": core.SeverityInfo, "ups-battery": core.SeverityWarning} {
 		if card, has := status.Card(id); !has || card.Severity != want || !card.CanBeMuted() || card.Wait {
 			t.Errorf("%s: %+v", id, card)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
@@ -197,9 +198,9 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 	if errors.Is(err, worker.ErrControl) && ctx.Err() == nil {
 		b.cleanUp(ctx)
 	}
-	failure := worker.WithCode(err, worker.CodeBusy, worker.CodeBackupTarget)
+	failure := fault.WithCode(err, fault.CodeBusy, fault.CodeBackupTarget)
 	if failure != nil && !b.taken {
-		b.busy = failure.Code == worker.CodeBusy
+		b.busy = failure.Code == fault.CodeBusy
 		return BackupDone{}, api.Refuse("%s", failure.Message)
 	}
 	b.recordResult(ctx, err)

@@ -4,20 +4,20 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // backupAlert is raised by the node on which a scheduled backup fails. The status shows it once the backup is late.
-var backupAlert = report.Alert{Kind: report.KindBackup, Title: "Backup failed", Check: checkBackups}
+var backupAlert = diagnosis.Alert{Kind: diagnosis.KindBackup, Title: "Backup failed", Check: checkBackups}
 
-func checkBackups(snapshot op.Snapshot, s report.Status, list *report.Problems) bool {
+func checkBackups(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, svc := range s.Services {
-		list.Report(report.RankMinor, backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
+		list.Report(diagnosis.RankMinor, backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
 	}
 	return true
 }
@@ -55,23 +55,23 @@ func (s *Server) doctorBackups(ctx context.Context) []op.Check {
 	return checks
 }
 
-func checkText(f report.Finding) string {
+func checkText(f diagnosis.Finding) string {
 	problem := f.Problem()
 	return terminal.WithFullStop(problem.Text) + " " + problem.Next
 }
 
 // backupNotices returns what is worth knowing about a service's backups, although the newest one can be restored.
-func backupNotices(state *core.State, service string) []report.Finding {
-	var findings []report.Finding
+func backupNotices(state *core.State, service string) []diagnosis.Finding {
+	var findings []diagnosis.Finding
 	if damage, has := damageOf(state, core.ServiceName(service)); has && !damage.isUrgent() {
 		findings = append(findings, damage.finding(service))
 	}
 	newest, _ := backupTable.Get(state, service)
 	canEncrypt := state.Level >= core.LevelSafeDefaults
 	if newest.Value.Plain && canEncrypt {
-		findings = append(findings, report.Finding{
-			Kind: report.KindBackup, Subject: report.AboutService(service), Variant: "plain",
-			Title:  report.Its("backups in %s are not encrypted", newest.Value.To),
+		findings = append(findings, diagnosis.Finding{
+			Kind: diagnosis.KindBackup, Subject: diagnosis.AboutService(service), Variant: "plain",
+			Title:  diagnosis.Its("backups in %s are not encrypted", newest.Value.To),
 			Effect: "Whoever has access to them can read the secrets of the front-end, and can replace them",
 			Steps:  []string{"run `keepone volume backup encrypt --to " + newest.Value.To + "`"},
 		})
@@ -83,34 +83,34 @@ func backupNotices(state *core.State, service string) []report.Finding {
 func hasRun(svc core.Service) bool { return svc.LastHolder != "" }
 
 // backupProblems returns the problems of a service's backups. newest is nil if there is neither a backup nor a schedule.
-func backupProblems(state *core.State, service string, newest *NewestBackup) []report.Finding {
+func backupProblems(state *core.State, service string, newest *NewestBackup) []diagnosis.Finding {
 	spec := state.Spec.Service(core.ServiceName(service))
 	switch {
 	case spec == nil || spec.Backup.Declined:
 		return nil
 	case newest != nil && newest.Late:
-		return []report.Finding{lateBackup(service, newest)}
+		return []diagnosis.Finding{lateBackup(service, newest)}
 	case newest != nil && newest.Time != "":
 		return nil
 	case state.Level < core.LevelSafeDefaults: // the document can't decline backups yet
 		return nil
 	}
-	return []report.Finding{missingBackup(*spec)}
+	return []diagnosis.Finding{missingBackup(*spec)}
 }
 
 // lateBackup describes a schedule whose backups are missing.
-func lateBackup(service string, b *NewestBackup) report.Finding {
-	f := report.Finding{
-		Kind: report.KindBackup, Subject: report.AboutService(service), Variant: "late",
-		Title: report.It("has no backup"),
+func lateBackup(service string, b *NewestBackup) diagnosis.Finding {
+	f := diagnosis.Finding{
+		Kind: diagnosis.KindBackup, Subject: diagnosis.AboutService(service), Variant: "late",
+		Title: diagnosis.It("has no backup"),
 		Steps: []string{"fix the cause, then `keepone volume backup " + service + "`. Without that the schedule tries again within 15 minutes"},
 	}
 	switch {
 	case b.Time != "" && b.Age == 0:
-		f.Title = report.Its("newest backup is dated in the future, %s", b.Time)
+		f.Title = diagnosis.Its("newest backup is dated in the future, %s", b.Time)
 		f.Cause = "the clock of a node is wrong, or was wrong"
 	case b.Time != "":
-		f.Title = report.Its("newest backup is %s old", terminal.Duration(b.Age))
+		f.Title = diagnosis.Its("newest backup is %s old", terminal.Duration(b.Age))
 	}
 	if b.Failure != "" {
 		f.Effect = "The last attempt failed: " + b.Failure
@@ -119,10 +119,10 @@ func lateBackup(service string, b *NewestBackup) report.Finding {
 }
 
 // missingBackup describes a service that has never been backed up.
-func missingBackup(spec core.ServiceSpec) report.Finding {
-	f := report.Finding{
-		Kind: report.KindBackup, Subject: report.AboutService(spec.Name), Variant: "missing",
-		Title:  report.It("has no backup"),
+func missingBackup(spec core.ServiceSpec) diagnosis.Finding {
+	f := diagnosis.Finding{
+		Kind: diagnosis.KindBackup, Subject: diagnosis.AboutService(spec.Name), Variant: "missing",
+		Title:  diagnosis.It("has no backup"),
 		Effect: "If its volume is lost, the service can't be restored",
 	}
 	const decline = "to do without backups, set `to = \"none\"` in [service.backup] with `keepone config edit`"

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -30,7 +30,7 @@ func TestServiceWithoutBackup(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			snapshot := reporttest.Healthy()
-			before := report.NewStatus(snapshot, []report.Feature{Status}).Tolerance
+			before := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Tolerance
 			snapshot.State.Level = c.level
 			snapshot.State.Spec.Services = slices.Clone(snapshot.State.Spec.Services)
 			snapshot.State.Spec.Services[0].Backup = c.schedule
@@ -38,8 +38,8 @@ func TestServiceWithoutBackup(t *testing.T) {
 				row := core.Row{Value: `{"Time":"2020-01-01T00:00:00Z","To":"/mnt"}`}
 				snapshot.State.Tables = map[core.TableName]map[string]core.Row{backupTable.Name: {"front": row}}
 			}
-			status := report.NewStatus(snapshot, []report.Feature{Status})
-			i := slices.IndexFunc(status.Problems, func(p report.Problem) bool { return p.Kind == report.KindBackup })
+			status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
+			i := slices.IndexFunc(status.Problems, func(p diagnosis.Problem) bool { return p.Kind == diagnosis.KindBackup })
 			if (i >= 0) != (c.advice != "") || (i >= 0 && !strings.Contains(status.Problems[i].Next, c.advice)) {
 				t.Errorf("got the problems %+v", status.Problems)
 			}

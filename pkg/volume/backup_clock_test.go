@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -35,7 +35,7 @@ func TestScheduleWithAWrongClock(t *testing.T) {
 }
 
 func TestBackupFromTheFutureIsAProblem(t *testing.T) {
-	status := report.NewStatus(withBackup(-365), []report.Feature{Status})
+	status := diagnosis.NewStatus(withBackup(-365), []diagnosis.Feature{Status})
 	if !BackupOf.Of(status.Services[0].Extra).Late || len(status.Problems) != 1 || !strings.Contains(status.Problems[0].Text, "in the future") {
 		t.Errorf("got the problems %+v", status.Problems)
 	}

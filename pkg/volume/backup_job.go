@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -14,7 +16,7 @@ import (
 // BackupJob is the request for `keeponed helper backup`: back a volume up. It is a line of JSON on standard input,
 // and each line of output is a BackupNews. A share that does not respond can hang only the helper.
 type BackupJob struct {
-	Ceph      worker.Ceph
+	Ceph      storage.Ceph
 	Volume    core.VolumeSpec
 	Service   core.ServiceName
 	Place     core.BackupPlace
@@ -45,9 +47,9 @@ type BackupNews struct {
 	// Remove lists the snapshots of the image that no backup needs.
 	Remove []string `json:",omitempty"`
 	// Take is the snapshot that the backup needs. The helper waits for a BackupGo.
-	Take    string          `json:",omitempty"`
-	Done    *BackupDone     `json:",omitempty"`
-	Failure *worker.Failure `json:",omitempty"`
+	Take    string         `json:",omitempty"`
+	Done    *BackupDone    `json:",omitempty"`
+	Failure *fault.Failure `json:",omitempty"`
 	// Health comes with Done, and with a Failure after the verification.
 	Health *backup.Health `json:",omitempty"`
 	// Prepared is the result of a PrepareOnly job.

@@ -11,11 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -55,7 +56,7 @@ func (k *keyTest) helper(_ context.Context, job BackupJob, each func(BackupNews)
 	case k.isCutOff:
 		return worker.ErrControl
 	case err != nil && !(errors.Is(err, backup.ErrNotEncrypted) && job.MayBePlain):
-		return &worker.Failure{Code: worker.CodeBackupTarget, Message: backup.Explain(job.Place.To, err)}
+		return &fault.Failure{Code: fault.CodeBackupTarget, Message: backup.Explain(job.Place.To, err)}
 	}
 	return each(BackupNews{Prepared: &Prepared{Key: dir.Key()}})
 }
@@ -74,8 +75,8 @@ func (k *keyTest) keyOfBackup() (string, error) {
 // problems returns the status's problems of backups, as a caller sees them.
 func (k *keyTest) problems() string {
 	snapshot := op.Snapshot{State: requests.WithoutSecrets(k.cluster.State())}
-	status := report.Status{Services: []report.Service{{Name: "one"}}}
-	var list report.Problems
+	status := diagnosis.Status{Services: []diagnosis.Service{{Name: "one"}}}
+	var list diagnosis.Problems
 	problems(snapshot, status, &list)
 	checkDamage(snapshot, status, &list)
 	var texts []string

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -22,7 +24,7 @@ type ListBackups struct {
 
 // ListJob is the request to the helper that reads a destination. It is a process of its own, because a share may hang.
 type ListJob struct {
-	Ceph    worker.Ceph
+	Ceph    storage.Ceph
 	Service core.ServiceName
 	Place   core.BackupPlace
 }
@@ -30,7 +32,7 @@ type ListJob struct {
 // ListResult is the only line of that helper.
 type ListResult struct {
 	List    BackupList
-	Failure *worker.Failure `json:",omitempty"`
+	Failure *fault.Failure `json:",omitempty"`
 }
 
 // listTimeout allows for restic with a remote repository.

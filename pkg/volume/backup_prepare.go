@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -109,7 +109,7 @@ func (s *Server) runPrepare(ctx context.Context, job BackupJob, say func(string)
 		}
 		return nil
 	})
-	if failure := worker.WithCode(err, worker.CodeBackupTarget); failure != nil && !hasBegun {
+	if failure := fault.WithCode(err, fault.CodeBackupTarget); failure != nil && !hasBegun {
 		return Prepared{}, api.Refuse("%s", failure.Message)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {

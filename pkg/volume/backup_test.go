@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -50,12 +51,12 @@ func TestBackupLeavesOneSnapshot(t *testing.T) {
 			return each(BackupNews{Done: &BackupDone{File: "f"}, Remove: []string{"old"}})
 		}},
 		{name: "target missing", left: "old", refused: true, text: "mounted", helper: func(BackupJob, func(BackupNews) error) error {
-			return &worker.Failure{Code: worker.CodeBackupTarget, Message: "not mounted"}
+			return &fault.Failure{Code: fault.CodeBackupTarget, Message: "not mounted"}
 		}},
 		{name: "target full", left: "old", text: "full", helper: func(_ BackupJob, each func(BackupNews) error) error {
 			_ = each(BackupNews{Take: "new", Remove: []string{"interrupted"}})
 			_ = each(BackupNews{Remove: []string{"new"}})
-			return &worker.Failure{Code: worker.CodeBackupTarget, Message: "full"}
+			return &fault.Failure{Code: fault.CodeBackupTarget, Message: "full"}
 		}},
 		{name: "helper killed", left: "old", text: "did not respond", helper: func(job BackupJob, each func(BackupNews) error) error {
 			if job.TidyOnly {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -112,7 +114,7 @@ func (s *Server) jobOfStopped(state *core.State, name core.ServiceName) (Job, er
 		return Job{}, api.Refuse("service %q is held by %s: `keepone service stop %s` first", name, g.Node, name)
 	}
 	return Job{
-		Volume: worker.Volume{
+		Volume: storage.Volume{
 			Ceph: s.Jobs.Ceph, Spec: spec.Volume,
 			Mount:  filepath.Join(s.Jobs.Mounts, string(name)),
 			RunDir: release.Dir(s.Jobs.RunDir, name),
@@ -245,7 +247,7 @@ func (s *Server) beginVolumeJob(ctx context.Context, c requests.Caller, request 
 
 // restoreError returns the error of a restore as a refusal if nothing was done.
 func restoreError(err error) error {
-	if failure := worker.WithCode(err, worker.CodeImageExists, worker.CodeBackupTarget); failure != nil {
+	if failure := fault.WithCode(err, fault.CodeImageExists, fault.CodeBackupTarget); failure != nil {
 		return api.Refuse("%s", failure.Message)
 	}
 	return err

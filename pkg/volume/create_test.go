@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -85,7 +85,7 @@ func TestOnlyACheckedJobTurnsTheVolumeBack(t *testing.T) {
 				s.Jobs.Run = func(ctx context.Context, job Job, _ func(JobProgress)) error {
 					switch outcome {
 					case "refused":
-						return &worker.Failure{Code: worker.CodeBackupTarget, Message: "it contains no backups"}
+						return &fault.Failure{Code: fault.CodeBackupTarget, Message: "it contains no backups"}
 					case "started meanwhile":
 						v.put("c", core.PhaseStarting)
 					}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
@@ -131,7 +131,7 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, request Dri
 
 // drillError returns the error as a refusal if nothing was restored.
 func (s *Server) drillError(err, left error) error {
-	failure := worker.WithCode(err, worker.CodeBackupTarget, worker.CodeVolumeFull, worker.CodeImageExists)
+	failure := fault.WithCode(err, fault.CodeBackupTarget, fault.CodeVolumeFull, fault.CodeImageExists)
 	if failure != nil && left == nil {
 		return api.Refuse("on %s: %s", s.Node, failure.Message)
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -83,7 +85,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 	}
 	defer growing.End()
 	job := Job{
-		Volume: worker.Volume{Ceph: s.Jobs.Ceph, Spec: spec.Volume, RunDir: release.Dir(s.Jobs.RunDir, request.Service)},
+		Volume: storage.Volume{Ceph: s.Jobs.Ceph, Spec: spec.Volume, RunDir: release.Dir(s.Jobs.RunDir, request.Service)},
 		Grow:   &GrowJob{Size: request.Size, More: request.More, Run: s.Jobs.RunDir, Service: request.Service},
 		Limit:  growTimeout, Epoch: state.Services[request.Service].Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
 	}
@@ -119,7 +121,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 
 // refusesGrowth reports whether nothing was changed, because the request can't be executed.
 func refusesGrowth(err error) bool {
-	return worker.HasCode(err, worker.CodeImageLarger, worker.CodeImageFeatures, worker.CodeImageUnfinished, worker.CodeVolumeFull)
+	return fault.HasCode(err, fault.CodeImageLarger, fault.CodeImageFeatures, fault.CodeImageUnfinished, fault.CodeVolumeFull)
 }
 
 // growthText returns the line for the history.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -28,7 +29,7 @@ func (c growCluster) Propose(_ context.Context, command core.Command) (core.Outc
 func TestGrowVolume(t *testing.T) {
 	t.Parallel()
 	held := func(by core.NodeName) core.Service { return core.Service{Grant: &core.Grant{Node: by}} }
-	failed := func(code worker.Code) error { return &worker.Failure{Code: code, Message: "the reason"} }
+	failed := func(code fault.Code) error { return &fault.Failure{Code: code, Message: "the reason"} }
 	for _, c := range []struct {
 		name    string
 		service core.Service
@@ -43,9 +44,9 @@ func TestGrowVolume(t *testing.T) {
 		{"the same size", held("n1"), GrowRequest{Size: 1 << 20}, nil, `Run:/run/keepone`, "", ""},
 		{"size 0", held("n1"), GrowRequest{}, nil, "can't have size 0", api.CodeRefused, ""},
 		{"a lost holder", held("n2"), GrowRequest{Size: 1}, nil, "keepone fence n2", api.CodeRefused, ""},
-		{"smaller", held("n1"), GrowRequest{Size: 1}, failed(worker.CodeImageLarger), "the reason", api.CodeRefused, ""},
-		{"no room", held("n1"), GrowRequest{Size: 1}, failed(worker.CodeVolumeFull), "the reason", api.CodeRefused, ""},
-		{"Ceph away", held("n1"), GrowRequest{Size: 1}, failed(worker.CodeCephAway), "Repeat the command", api.CodeInternal, "not completed: the reason"},
+		{"smaller", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeImageLarger), "the reason", api.CodeRefused, ""},
+		{"no room", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeVolumeFull), "the reason", api.CodeRefused, ""},
+		{"Ceph away", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeCephAway), "Repeat the command", api.CodeInternal, "not completed: the reason"},
 		{"helper killed", held("n1"), GrowRequest{Size: 1}, worker.ErrControl, "repeat the command", api.CodeUnknown, "not completed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -13,7 +15,7 @@ import (
 
 // Jobs runs the helper processes that work on volumes.
 type Jobs struct {
-	Ceph   worker.Ceph
+	Ceph   storage.Ceph
 	Mounts string // directory for mount points
 	RunDir string
 	Run    func(context.Context, Job, func(JobProgress)) error            // see RunJob
@@ -28,7 +30,7 @@ type Jobs struct {
 // take over one that another client has locked, let an adoption fill one, or grow one. It is JSON on standard
 // input, and each line of output is a JobProgress.
 type Job struct {
-	Volume   worker.Volume
+	Volume   storage.Volume
 	Create   *CreateJob     `json:",omitempty"`
 	Claim    *ClaimJob      `json:",omitempty"`
 	Fill     *FillJob       `json:",omitempty"`
@@ -93,7 +95,7 @@ type JobProgress struct {
 	Checked bool   `json:",omitempty"` // the job waits for a JobGo
 	Grown   *Grown `json:",omitempty"` // with Done
 	Done    bool
-	Failure *worker.Failure `json:",omitempty"`
+	Failure *fault.Failure `json:",omitempty"`
 	// Snapshots is the result of SnapshotJob.
 	Snapshots *Snapshots `json:",omitempty"`
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -44,7 +45,7 @@ func fakeVolume() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		_ = os.WriteFile(job.Volume.Mount, nil, 0o600)
 	case "fails":
-		_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Failure: &worker.Failure{Code: worker.CodeImageExists, Message: "it is there"}})
+		_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Failure: &fault.Failure{Code: fault.CodeImageExists, Message: "it is there"}})
 	case "is checked":
 		_ = json.NewEncoder(os.Stdout).Encode(JobProgress{Checked: true})
 		if in.Decode(&JobGo{}) == nil {
@@ -57,7 +58,7 @@ func fakeVolume() {
 
 func TestVolume(t *testing.T) {
 	h := worker.Helpers{Binary: os.Args[0], Log: os.Stderr}
-	isFailure := func(err error) bool { var f *worker.Failure; return errors.As(err, &f) }
+	isFailure := func(err error) bool { var f *fault.Failure; return errors.As(err, &f) }
 	isUnknown := func(err error) bool { return errors.Is(err, worker.ErrControl) }
 	isNil := func(err error) bool { return err == nil }
 	for image, want := range map[string]func(error) bool{

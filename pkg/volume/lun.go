@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -94,7 +94,7 @@ type routedResult struct {
 
 func (s *Server) changeHere(ctx context.Context, _ string, order routedJob, say func(string)) (routedResult, error) {
 	did, err := s.runSnapshotJob(ctx, order.Service, order.Job, say)
-	if failure := worker.WithCode(err, worker.CodeBusy, worker.CodeEpochAhead); failure != nil {
+	if failure := fault.WithCode(err, fault.CodeBusy, fault.CodeEpochAhead); failure != nil {
 		return routedResult{NotHere: failure.Message}, nil
 	}
 	return routedResult{Snapshots: did}, err

@@ -14,11 +14,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/container"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -46,11 +46,11 @@ func (v *withVolume) volumes(_ context.Context, j Job, each func(JobProgress)) e
 	defer v.mu.Unlock()
 	switch o := j.Snapshot; {
 	case o.RollBack != "" && v.begun:
-		return &worker.Failure{Code: worker.CodeBusy, Message: "image is being rolled back to " + v.to}
+		return &fault.Failure{Code: fault.CodeBusy, Message: "image is being rolled back to " + v.to}
 	case o.RollBack != "":
 		v.to, v.saved = o.RollBack, o.Saved // replaces an order that no holder has begun
 	case o.Take != "" && slices.ContainsFunc(v.snapshots, func(s ceph.Snapshot) bool { return s.Name == o.Take }):
-		return &worker.Failure{Code: worker.CodeSnapshot, Message: "image has a snapshot " + o.Take + " already"}
+		return &fault.Failure{Code: fault.CodeSnapshot, Message: "image has a snapshot " + o.Take + " already"}
 	case o.Take != "":
 		v.snapshots = append(v.snapshots, ceph.Snapshot{Name: o.Take, Own: true})
 	}

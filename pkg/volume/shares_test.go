@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/base/share"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // TestShareProblems goes from what the holder has checked to the findings of the status.
@@ -37,7 +37,7 @@ func TestShareProblems(t *testing.T) {
 			Facts: op.Facts{Self: "n1", Own: map[core.NodeName]op.Own{"n1": own}},
 		}
 		got := ""
-		for _, f := range shareProblems(snapshot, report.Service{Name: "one", Holder: "n1", State: report.StateRunning}) {
+		for _, f := range shareProblems(snapshot, diagnosis.Service{Name: "one", Holder: "n1", State: diagnosis.StateRunning}) {
 			got += f.Problem().Text
 		}
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {

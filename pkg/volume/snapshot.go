@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -208,7 +210,7 @@ func (s *Server) runSnapshotJob(ctx context.Context, service core.ServiceName, o
 	if spec == nil {
 		return Snapshots{}, requests.NoService(service)
 	}
-	job := Job{Snapshot: &order, Limit: snapshotTimeout, Epoch: borrowedEpoch(state.Services[service]), Volume: worker.Volume{
+	job := Job{Snapshot: &order, Limit: snapshotTimeout, Epoch: borrowedEpoch(state.Services[service]), Volume: storage.Volume{
 		Ceph: s.Jobs.Ceph, Spec: spec.Volume, Mount: filepath.Join(s.Jobs.Mounts, string(service)), RunDir: release.Dir(s.Jobs.RunDir, service),
 	}}
 	job.NodeNumber = s.nodeNumber(&state, spec.Volume)
@@ -229,11 +231,11 @@ func (s *Server) runSnapshotJob(ctx context.Context, service core.ServiceName, o
 // snapshotError returns the error of a job as a refusal if nothing was done, and as unknown if
 // something may have been done.
 func snapshotError(err error) error {
-	refusals := []worker.Code{worker.CodeSnapshot, worker.CodeImageMissing, worker.CodeImageFeatures, worker.CodeNoCap, worker.CodeCephConfig}
+	refusals := []fault.Code{fault.CodeSnapshot, fault.CodeImageMissing, fault.CodeImageFeatures, fault.CodeNoCap, fault.CodeCephConfig}
 	switch {
 	case errors.Is(err, worker.ErrControl):
 		return &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; `keepone volume snapshot list` shows whether it was done"}
-	case worker.HasCode(err, refusals...):
+	case fault.HasCode(err, refusals...):
 		return &api.Error{Code: api.CodeRefused, Message: err.Error()}
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -43,7 +44,7 @@ func TestTakeSnapshot(t *testing.T) {
 		{name: "stopped", request: "x"},
 		{name: "bad name", request: "-x", want: "can't be the name", code: api.CodeRefused},
 		{name: "holder is silent", holder: "n2", down: true, request: "x", want: "keepone fence n2", code: api.CodeRefused},
-		{name: "exists", request: "x", fails: &worker.Failure{Code: worker.CodeSnapshot, Message: "already"}, want: "already", code: api.CodeRefused},
+		{name: "exists", request: "x", fails: &fault.Failure{Code: fault.CodeSnapshot, Message: "already"}, want: "already", code: api.CodeRefused},
 		{name: "helper died", request: "x", fails: worker.ErrControl, want: "snapshot list", code: api.CodeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {

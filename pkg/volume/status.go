@@ -6,19 +6,19 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // OwnUse has the volumes that are mounted on a node, in its op.Own.
 const OwnUse op.Field[map[core.ServiceName]Use] = "Volumes"
 
-// The members of a report.Service.
+// The members of a diagnosis.Service.
 const (
 	// SpaceOf is read on the holder every 10 s. Missing if the volume is not mounted, or if the holder
 	// does not report.
@@ -29,10 +29,10 @@ const (
 )
 
 // Status is this feature's part of a status.
-var Status = report.Feature{
-	ServiceFields: []report.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
-	Alerts: []report.Alert{backupAlert, damageAlert},
-	Metrics: []report.Metric{
+var Status = diagnosis.Feature{
+	ServiceFields: []diagnosis.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
+	Alerts: []diagnosis.Alert{backupAlert, damageAlert},
+	Metrics: []diagnosis.Metric{
 		{Name: "backup_age_seconds", Help: "Age of the newest backup that was read back. Missing if there is none.", Labels: []string{"service"}, Collect: collectAge},
 		{
 			Name: "backup_failing", Help: "1 if the newest scheduled backup failed, also if none has ever worked. Missing without a schedule or a backup.",
@@ -43,7 +43,7 @@ var Status = report.Feature{
 	},
 }
 
-func describe(snapshot op.Snapshot, s *report.Status) {
+func describe(snapshot op.Snapshot, s *diagnosis.Status) {
 	mounted := map[core.NodeName]map[core.ServiceName]Use{}
 	for node, own := range snapshot.Facts.Own {
 		if snapshot.Facts.View.Nodes[node].Report != nil || node == snapshot.Facts.Self { // otherwise its newest report may be old
@@ -61,17 +61,17 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 	}
 }
 
-func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
+func problems(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	for _, svc := range s.Services {
-		list.Report(report.RankMinor, spaceProblems(svc)...)
-		list.Report(report.RankAtRisk, snapshotProblems(snapshot, svc)...)
-		list.Report(report.RankAtRisk, shareProblems(snapshot, svc)...)
-		list.Report(report.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
+		list.Report(diagnosis.RankMinor, spaceProblems(svc)...)
+		list.Report(diagnosis.RankAtRisk, snapshotProblems(snapshot, svc)...)
+		list.Report(diagnosis.RankAtRisk, shareProblems(snapshot, svc)...)
+		list.Report(diagnosis.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
 	}
-	list.Report(report.RankMinor, unsavedKeys(&snapshot.State)...)
+	list.Report(diagnosis.RankMinor, unsavedKeys(&snapshot.State)...)
 }
 
-func printService(p *terminal.Printer, svc report.Service) {
+func printService(p *terminal.Printer, svc diagnosis.Service) {
 	if b := BackupOf.Of(svc.Extra); b != nil && b.Time != "" {
 		p.Wrap("", "  ", fmt.Sprintf("Newest backup of %s: %s ago, to %s.", svc.Name, terminal.Duration(b.Age), b.To), 0)
 	}
@@ -80,7 +80,7 @@ func printService(p *terminal.Printer, svc report.Service) {
 	}
 }
 
-func collectAge(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+func collectAge(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 	for _, svc := range s.Services {
 		if b := BackupOf.Of(svc.Extra); b != nil && b.Time != "" {
 			gauge(b.Age, svc.Name)
@@ -88,16 +88,16 @@ func collectAge(_ op.Snapshot, s report.Status, gauge report.Gauge) {
 	}
 }
 
-func collectFailing(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+func collectFailing(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 	for _, svc := range s.Services {
 		if b := BackupOf.Of(svc.Extra); b != nil {
-			gauge(report.Number(b.Failure != ""), svc.Name)
+			gauge(diagnosis.Number(b.Failure != ""), svc.Name)
 		}
 	}
 }
 
-func spaceMetric(name, help string, bytes func(*Space) uint64) report.Metric {
-	return report.Metric{Name: name, Help: help, Labels: []string{"service", "holder"}, Collect: func(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+func spaceMetric(name, help string, bytes func(*Space) uint64) diagnosis.Metric {
+	return diagnosis.Metric{Name: name, Help: help, Labels: []string{"service", "holder"}, Collect: func(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 		for _, svc := range s.Services {
 			if v := SpaceOf.Of(svc.Extra); v != nil {
 				gauge(float64(bytes(v)), svc.Name, svc.Holder)
@@ -134,23 +134,23 @@ func (v Space) isLarger() bool {
 }
 
 // spaceProblems warns before a volume is full.
-func spaceProblems(s report.Service) []report.Finding {
+func spaceProblems(s diagnosis.Service) []diagnosis.Finding {
 	v := SpaceOf.Of(s.Extra)
 	if v == nil {
 		return nil
 	}
-	var list []report.Finding
+	var list []diagnosis.Finding
 	if v.isLarger() {
-		list = append(list, report.Finding{
-			Kind: "grow", Subject: report.AboutService(s.Name),
-			Title: report.Its("file system is only %s, but its volume is %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
+		list = append(list, diagnosis.Finding{
+			Kind: "grow", Subject: diagnosis.AboutService(s.Name),
+			Title: diagnosis.Its("file system is only %s, but its volume is %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
 			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, phrase.SizeSetting(v.Size))},
 		})
 	}
 	if v.ThinPool >= lun.PoolWarning {
-		list = append(list, report.Finding{
-			Kind: "thin-pool", Subject: report.AboutService(s.Name),
-			Title:  report.Fact("the thin pool on its LUN is %.0f%% full, and gets no snapshots", math.Floor(100*v.ThinPool)),
+		list = append(list, diagnosis.Finding{
+			Kind: "thin-pool", Subject: diagnosis.AboutService(s.Name),
+			Title:  diagnosis.Fact("the thin pool on its LUN is %.0f%% full, and gets no snapshots", math.Floor(100*v.ThinPool)),
 			Effect: "When it is full, the service fails",
 			Steps: []string{
 				fmt.Sprintf("remove some of `keepone volume snapshot list %s`. Or grow the LUN, then `keepone volume grow %[1]s --size %s`", s.Name, phrase.SizeSetting(v.Size)),
@@ -158,15 +158,15 @@ func spaceProblems(s report.Service) []report.Finding {
 		})
 	}
 	if v.Usage() >= UsageWarning {
-		f := report.Finding{
-			Kind: "space", Subject: report.AboutService(s.Name),
-			Title:  report.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
+		f := diagnosis.Finding{
+			Kind: "space", Subject: diagnosis.AboutService(s.Name),
+			Title:  diagnosis.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
 			Cause:  terminal.FormatSize(v.Free) + " are free",
 			Effect: "When it is full, the service fails",
 			Steps:  []string{fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(10, v.Size>>32))},
 		}
 		if v.Free < blockfs.FullBelow {
-			f.JoinsCard = report.CardID(report.KindStorage, s.Holder) // the holder reports that it could not start the service again
+			f.JoinsCard = diagnosis.CardID(diagnosis.KindStorage, s.Holder) // the holder reports that it could not start the service again
 		}
 		list = append(list, f)
 	}
@@ -174,7 +174,7 @@ func spaceProblems(s report.Service) []report.Finding {
 }
 
 // snapshotProblems warns before the service's image has so many snapshots that no node can map it.
-func snapshotProblems(snapshot op.Snapshot, s report.Service) []report.Finding {
+func snapshotProblems(snapshot op.Snapshot, s diagnosis.Service) []diagnosis.Finding {
 	most, spec := 0, snapshot.State.Spec.Service(core.ServiceName(s.Name))
 	for _, v := range snapshot.Facts.View.Nodes {
 		if v.Report != nil {
@@ -184,9 +184,9 @@ func snapshotProblems(snapshot op.Snapshot, s report.Service) []report.Finding {
 	if most == 0 || spec == nil {
 		return nil
 	}
-	return []report.Finding{{
-		Kind: "snapshots", Subject: report.AboutService(s.Name),
-		Title: report.Its("volume has too many snapshots"),
+	return []diagnosis.Finding{{
+		Kind: "snapshots", Subject: diagnosis.AboutService(s.Name),
+		Title: diagnosis.Its("volume has too many snapshots"),
 		Cause: ceph.SnapshotWarning(spec.Volume.Name(), most),
 		Steps: []string{fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name())},
 	}}

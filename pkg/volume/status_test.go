@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -38,11 +39,11 @@ func TestManySnapshots(t *testing.T) {
 	t.Parallel()
 	b := op.Snapshot{State: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}}}
 	b.Facts.View.Nodes = map[core.NodeName]core.NodeView{"a": {}, "b": {Report: &core.Report{Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}}}}
-	if got := snapshotProblems(b, report.Service{Name: "one"}); len(got) != 0 {
+	if got := snapshotProblems(b, diagnosis.Service{Name: "one"}); len(got) != 0 {
 		t.Errorf("with few snapshots: %+v", got)
 	}
 	b.Facts.View.Nodes["b"].Report.Ready["one"] = core.Ready{OK: true, Snapshots: 420}
-	got := snapshotProblems(b, report.Service{Name: "one"})
+	got := snapshotProblems(b, diagnosis.Service{Name: "one"})
 	if len(got) != 1 || !strings.Contains(got[0].Cause, "rbd/one has 420 snapshots") || !strings.Contains(got[0].Steps[0], "rbd snap ls rbd/one") {
 		t.Errorf("with many: %+v", got)
 	}
@@ -65,7 +66,7 @@ func TestFullVolumeHasOneCard(t *testing.T) {
 		holder := snapshot.Facts.View.Nodes["a"]
 		holder.Report.Ready = map[core.ServiceName]core.Ready{"front": {Reason: c.cause}}
 
-		cards := report.NewStatus(snapshot, []report.Feature{Status}).Cards
+		cards := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Cards
 		if len(cards) != c.want {
 			t.Errorf("%s: got %d cards, want %d: %+v", name, len(cards), c.want, cards)
 		}
@@ -98,7 +99,9 @@ func grown() op.Snapshot {
 }
 
 func TestGolden(t *testing.T) {
-	status := func(snapshot op.Snapshot) report.Status { return report.NewStatus(snapshot, []report.Feature{Status}) }
+	status := func(snapshot op.Snapshot) diagnosis.Status {
+		return diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
+	}
 	for name, text := range map[string]string{
 		"status-volume.txt":      reporttest.Text(t, report.StatusText, status(grown())),
 		"status-volume.json":     reporttest.JSON(t, status(grown()).Services),

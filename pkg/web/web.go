@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -73,7 +74,7 @@ func Register(d *feature.Daemon) {
 		},
 	}
 	s.CephHealth = func(ctx context.Context) (ceph.Health, error) {
-		response, err := d.AskCeph(ctx, worker.Request{Health: &worker.Health{}})
+		response, err := d.AskCeph(ctx, worker.Request{Health: &storage.Health{}})
 		if err != nil || response.Health == nil {
 			return ceph.Health{}, cmp.Or(err, errors.New("the response is empty"))
 		}

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 const (
@@ -87,14 +87,14 @@ func (c *Cluster) actAsHostGuard(ctx context.Context, conn *net.UDPConn, heartbe
 
 // ExpectHostsHeard returns an error unless the status shows every standalone host as online.
 func (c *Cluster) ExpectHostsHeard(ctx context.Context) error {
-	var status struct{ Hosts []report.Host }
+	var status struct{ Hosts []diagnosis.Host }
 	out, _ := c.AnyUp().Exec(ctx, c.Program(), "status", "-o", "json") // with a problem the exit code is 1
 	if err := json.Unmarshal([]byte(out), &status); err != nil {
 		return fmt.Errorf("read the status: %w", err)
 	}
 	online := 0
 	for _, host := range status.Hosts {
-		if host.State == report.HostOnline {
+		if host.State == diagnosis.HostOnline {
 			online++
 		}
 	}

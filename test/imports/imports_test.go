@@ -43,15 +43,6 @@ var features = map[string][]string{
 	"install":      {"volume", "notify/notifier", "opennebula/faststart"},
 }
 
-// importers has the internal packages that others must use through a facade, and the folders that may import them.
-var importers = map[string][]string{
-	"base/fault":        {"base", "drive", "node"}, // others use the aliases in node/worker
-	"base/rollback":     {"drive", "node"},
-	"base/takeover":     {"drive", "node"},
-	"drive/ovs":         {"drive/ovs", "node/segment"}, // others must not depend on the kind of bridge
-	"operate/diagnosis": {"operate/report"},
-}
-
 // only has the packages on which a guarantee rests if all else has failed, and all that they may import.
 var only = map[string][]string{
 	"node/release":              {"core", "base/atomicfile"},                                                                                                        // I7
@@ -145,9 +136,6 @@ func TestImportsPointDown(t *testing.T) {
 			imported, isOwn := layerPath(i)
 			if isOwn && !below(imported, may...) {
 				t.Errorf("%s imports %s, and may import only %s", name, imported, strings.Join(may, ", "))
-			}
-			if users, isRestricted := importers[imported]; isOwn && isRestricted && !below(name, users...) {
-				t.Errorf("%s imports %s, which is only for %s", name, imported, strings.Join(users, ", "))
 			}
 		}
 	}

@@ -6,11 +6,13 @@ import (
 	"math"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/rollback"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -63,11 +65,11 @@ type parts struct {
 	h *holding
 }
 
-func broken(code worker.Code, why string) *worker.Failure {
-	return &worker.Failure{Code: code, Message: why}
+func broken(code fault.Code, why string) *fault.Failure {
+	return &fault.Failure{Code: code, Message: why}
 }
 
-var errDevice = broken(worker.CodeFileSystem, "input/output error")
+var errDevice = broken(fault.CodeFileSystem, "input/output error")
 
 // Lock implements activate.Records. The lock ends with its process at the latest.
 func (t parts) Lock(ctx context.Context, _ core.ServiceName) (unlock func(), err error) {
@@ -126,7 +128,7 @@ func (t parts) Map(ctx context.Context, plan worker.Plan) (worker.Mapped, error)
 	p, s := processOf(ctx), spanOf(ctx)
 	if !p.w.net.reachesCeph(t.a.n) {
 		p.sleep(cephTimeout)
-		return worker.Mapped{}, broken(worker.CodeCephAway, "Ceph does not answer")
+		return worker.Mapped{}, broken(fault.CodeCephAway, "Ceph does not answer")
 	}
 	if plan.Volume.Spec.LUN != "" {
 		return t.mapLUN(p, s, plan)
@@ -149,9 +151,9 @@ func (t parts) Map(ctx context.Context, plan worker.Plan) (worker.Mapped, error)
 func (t parts) acquire(p *process, s *span) error {
 	img, plan := t.h.client.img, t.a.plan
 	if img.epoch > plan.Epoch {
-		return broken(worker.CodeEpochAhead, "the image carries a higher epoch")
+		return broken(fault.CodeEpochAhead, "the image carries a higher epoch")
 	}
-	err := takeover.Clear(p.ctx(s), control{p, s, img, t.h.client.address}, worker.CutOff{
+	err := takeover.Clear(p.ctx(s), control{p, s, img, t.h.client.address}, storage.CutOff{
 		Epoch: max(plan.Epoch, plan.Takeover.Epoch), Addresses: plan.Takeover.Addresses, From: plan.Takeover.From,
 	})
 	if err != nil {
@@ -180,7 +182,7 @@ func (t parts) RollBack(ctx context.Context, plan worker.Plan, approve func(stri
 	p, s := processOf(ctx), spanOf(ctx)
 	if !p.w.net.reachesCeph(t.a.n) {
 		p.sleep(cephTimeout)
-		return broken(worker.CodeCephAway, "Ceph does not answer")
+		return broken(fault.CodeCephAway, "Ceph does not answer")
 	}
 	var cl *client
 	var err error
@@ -266,7 +268,7 @@ func (t parts) Start(ctx context.Context, plan worker.Plan) (init release.Proces
 			t.h.start()
 			t.h.withoutInit = true
 		}
-		return init, 0, broken(worker.CodeContainerStart, "the container's start failed half way")
+		return init, 0, broken(fault.CodeContainerStart, "the container's start failed half way")
 	}
 	t.h.start()
 	turn := t.h.turn
@@ -279,7 +281,7 @@ func (t parts) Start(ctx context.Context, plan worker.Plan) (init release.Proces
 	}
 	p.sleep(p.w.between(50*time.Millisecond, 300*time.Millisecond))
 	if !t.h.running || t.h.turn != turn {
-		return init, 0, broken(worker.CodeContainerStart, "the container's init exited immediately")
+		return init, 0, broken(fault.CodeContainerStart, "the container's init exited immediately")
 	}
 	return release.Process{PID: int(turn)}, 0, nil
 }

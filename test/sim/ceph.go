@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -131,7 +131,7 @@ func (c *ceph) askMonitors(p *process, s *span, commit bool) error {
 	}
 	for !c.answers() || commit && c.stall > c.w.now {
 		if c.w.now >= limit {
-			return &worker.Failure{Code: worker.CodeCephAway, Message: "Ceph does not answer"}
+			return &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph does not answer"}
 		}
 		if err := c.wait(p, s, 100*time.Millisecond); err != nil {
 			return err

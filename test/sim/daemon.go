@@ -5,12 +5,14 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/leader"
 	"github.com/keepone-ha/keepone/pkg/cluster/observe"
-	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -228,7 +230,7 @@ func (d *daemon) proposeIn(p *process, s *span, c core.Command) (core.Outcome, e
 		}
 		p.sleep(50 * time.Millisecond)
 	}
-	return core.Refused, replica.ErrNoLeader
+	return core.Refused, api.ErrNoLeader
 }
 
 // committed waits for the outcome of an entry.
@@ -370,19 +372,19 @@ func (c cephConnection) Do(ctx context.Context, r worker.Request) (worker.Respon
 	}
 	switch {
 	case !p.w.net.reachesCeph(c.d.n):
-		return worker.Response{}, &worker.Failure{Code: worker.CodeCephAway, Message: "Ceph does not answer"}
+		return worker.Response{}, &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph does not answer"}
 	case r.Check != nil && (ceph.refuses || p.w.faults.keyless[c.d.n]):
-		return worker.Response{}, &worker.Failure{Code: worker.CodeNoCap, Message: "the keyring may not blocklist"}
+		return worker.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "the keyring may not blocklist"}
 	case r.Check != nil && p.w.shape.NoAbort:
-		return worker.Response{Checked: &worker.Checked{NoCutOff: takeover.ErrNoAbort.Error()}}, nil
+		return worker.Response{Checked: &storage.Checked{NoCutOff: takeover.ErrNoAbort.Error()}}, nil
 	case r.Check != nil:
-		return worker.Response{Checked: &worker.Checked{FixesBlocklist: true}}, nil
+		return worker.Response{Checked: &storage.Checked{FixesBlocklist: true}}, nil
 	}
 	img := c.d.image(r.Inspect.Volume)
 	if img == nil {
-		return worker.Response{}, &worker.Failure{Message: "there is no image " + r.Inspect.Volume.Name()}
+		return worker.Response{}, &fault.Failure{Message: "there is no image " + r.Inspect.Volume.Name()}
 	}
-	seen := &worker.Image{Size: 1, Epoch: img.epoch}
+	seen := &storage.Image{Size: 1, Epoch: img.epoch}
 	if img.owner != "" {
 		seen.Owners = []string{img.owner}
 	}

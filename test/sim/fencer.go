@@ -5,10 +5,11 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const cutOffLimit = 12 * time.Second
@@ -29,21 +30,21 @@ func (d *daemon) newExecutor() *fence.Executor {
 type cutter struct{ d *daemon }
 
 // CutOff implements fence.Storage.
-func (c cutter) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error) {
+func (c cutter) CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error) {
 	p := processOf(ctx)
 	s := p.within(cutOffLimit)
 	s.parent = spanOf(ctx)
 	if !p.w.net.reachesCeph(c.d.n) {
 		if err := (hand{p, s}).Pause(s, cephTimeout); err != nil {
-			return worker.CutOffDid{}, err
+			return storage.CutOffDid{}, err
 		}
-		return worker.CutOffDid{}, &worker.Failure{Code: worker.CodeCephAway, Message: "Ceph does not answer"}
+		return storage.CutOffDid{}, &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph does not answer"}
 	}
 	image := p.w.image(core.ServiceName(order.Volume.Image)) // named after its service
 	if order.Volume.LUN == "" {
 		return takeover.RBD{Image: control{p: p, s: s, img: image}}.CutOff(p.ctx(s), order)
 	}
-	var did worker.CutOffDid
+	var did storage.CutOffDid
 	err := image.onLUN(p, s, c.d.n, func(ctx context.Context, l takeover.LUN) (err error) {
 		did, err = l.CutOff(ctx, order)
 		return err

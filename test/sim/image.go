@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // control is an image, as the control connection of a process sees it.
@@ -44,11 +44,11 @@ func (c control) Blocklist(_ context.Context, addresses []string) (uint64, error
 		return 0, err
 	}
 	if c.p.w.ceph.refuses || c.p.w.faults.keyless[c.p.n] {
-		return 0, &worker.Failure{Code: worker.CodeNoCap, Message: "the keyring may not blocklist"}
+		return 0, &fault.Failure{Code: fault.CodeNoCap, Message: "the keyring may not blocklist"}
 	}
 	for _, a := range addresses {
 		if c.p.w.ceph.keeps && c.p.w.ceph.blocklist[a].brief(c.p.w.now) {
-			return 0, &worker.Failure{Code: worker.CodeNoCap, Message: "the blocklist entry of " + a + " ends too soon"}
+			return 0, &fault.Failure{Code: fault.CodeNoCap, Message: "the blocklist entry of " + a + " ends too soon"}
 		}
 	}
 	epoch := c.p.w.ceph.ban(addresses)
@@ -91,7 +91,7 @@ func (h holder) Lock(context.Context) error {
 	case h.p.w.ceph.banned(h.cl.address):
 		return errBlocklisted
 	case img.owner != "" && img.owner != h.cl.address:
-		return &worker.Failure{Code: worker.CodeImageStranger, Message: "locked by " + img.owner}
+		return &fault.Failure{Code: fault.CodeImageStranger, Message: "locked by " + img.owner}
 	}
 	h.cl.img.owner, h.cl.locked = h.cl.address, true
 	return nil

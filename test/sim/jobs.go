@@ -7,8 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/rollback"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -50,7 +51,7 @@ func (d *daemon) volumeJob(ctx context.Context, job volume.Job, each func(volume
 		v := openImage{p: q, s: q.within(job.Limit), img: img}
 		if !q.w.net.reachesCeph(d.n) {
 			q.sleep(cephTimeout)
-			return broken(worker.CodeCephAway, "Ceph does not answer")
+			return broken(fault.CodeCephAway, "Ceph does not answer")
 		}
 		if err := q.w.ceph.ask(q, v.s, false); err != nil {
 			return err
@@ -72,7 +73,7 @@ func (d *daemon) volumeJob(ctx context.Context, job volume.Job, each func(volume
 			q.sleep(q.w.between(time.Second, 10*time.Second))
 		case job.Restore != nil, job.Fill != nil:
 			q.sleep(q.w.between(time.Second, 10*time.Second))
-			err = broken(worker.CodeImageExists, "the image exists already")
+			err = broken(fault.CodeImageExists, "the image exists already")
 		}
 		if err != nil {
 			return err
@@ -87,7 +88,7 @@ func (v openImage) snapshots(ctx context.Context, n *node, order volume.Snapshot
 	switch {
 	case order.Take != "":
 		if v.img.snapshot(order.Take) != nil {
-			return broken(worker.CodeSnapshot, fmt.Sprintf("the image has a snapshot %q already", order.Take))
+			return broken(fault.CodeSnapshot, fmt.Sprintf("the image has a snapshot %q already", order.Take))
 		}
 		allowed, err := rollback.MayKeep(ctx, v)
 		if err != nil {
@@ -100,7 +101,7 @@ func (v openImage) snapshots(ctx context.Context, n *node, order volume.Snapshot
 			n.holding(order.Freeze.Service).flush(v.p)
 		}
 		if v.img.order != allowed {
-			return broken(worker.CodeSnapshot, "a rollback has begun meanwhile")
+			return broken(fault.CodeSnapshot, "a rollback has begun meanwhile")
 		}
 		if v.keyless() {
 			return errDevice
@@ -110,9 +111,9 @@ func (v openImage) snapshots(ctx context.Context, n *node, order volume.Snapshot
 		s := v.img.snapshot(order.Remove)
 		switch {
 		case s == nil:
-			return broken(worker.CodeSnapshot, "there is no such snapshot")
+			return broken(fault.CodeSnapshot, "there is no such snapshot")
 		case s.clones > 0:
-			return broken(worker.CodeBusy, "the snapshot has clones")
+			return broken(fault.CodeBusy, "the snapshot has clones")
 		}
 		if err := rollback.MayRemove(ctx, v, s.Snapshot); err != nil {
 			return err
@@ -135,7 +136,7 @@ func (v openImage) grow(n *node, order volume.GrowJob) (*volume.Grown, error) {
 		g.Size += img.size
 	}
 	if g.Size < img.size {
-		return nil, broken(worker.CodeImageLarger, "the image is larger already")
+		return nil, broken(fault.CodeImageLarger, "the image is larger already")
 	}
 	img.size = g.Size
 	if h := n.holding(order.Service); order.Run != "" && h.mounted && h.client != nil && h.client.img == img && h.flush(v.p) && h.mounted {
@@ -161,14 +162,14 @@ func (d *daemon) backUp(ctx context.Context, job volume.BackupJob, each func(vol
 	err := d.beside(ctx, func(q *process, say func(any)) error {
 		w := q.w
 		if to.writing != nil && !to.writing.gone {
-			return broken(worker.CodeBusy, "another node is making a backup")
+			return broken(fault.CodeBusy, "another node is making a backup")
 		}
 		to.writing = q
 		defer func() { to.writing = nil }()
 		ask := func(commit bool) error {
 			if !w.net.reachesCeph(d.n) {
 				q.sleep(cephTimeout)
-				return broken(worker.CodeCephAway, "Ceph does not answer")
+				return broken(fault.CodeCephAway, "Ceph does not answer")
 			}
 			return w.ceph.ask(q, q.within(0), commit)
 		}
@@ -234,7 +235,7 @@ func (to *backups) write(img *image, service core.ServiceName, plan backup.Plan,
 		base = img.storedAs(plan.Base)
 	}
 	if s == nil || plan.Base != "" && base == nil {
-		return broken(worker.CodeSnapshot, "a snapshot of the backup was removed")
+		return broken(fault.CodeSnapshot, "a snapshot of the backup was removed")
 	}
 	changed := map[int]object{}
 	for k, o := range s.objects {

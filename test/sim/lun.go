@@ -6,10 +6,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/rollback"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -56,10 +58,10 @@ func (img *image) withLock(p *process, s *span, n *node, do func(context.Context
 		}
 		if !p.w.net.reachesCeph(n) {
 			p.sleep(cephTimeout)
-			return broken(worker.CodeCephAway, "the LUN does not answer")
+			return broken(fault.CodeCephAway, "the LUN does not answer")
 		}
 		if slices.Contains(paths, n.deadPath-1) {
-			return broken(worker.CodeCephAway, "a path of the LUN has failed")
+			return broken(fault.CodeCephAway, "a path of the LUN has failed")
 		}
 		return nil
 	}
@@ -71,7 +73,7 @@ func (img *image) withLock(p *process, s *span, n *node, do func(context.Context
 func (t parts) takeLUN(p *process, s *span, plan worker.Plan) (*client, error) {
 	img := p.w.image(plan.Service)
 	err := img.onLUN(p, s, t.a.n, func(ctx context.Context, l takeover.LUN) error {
-		return l.Take(ctx, worker.CutOff{Volume: plan.Volume.Spec, Epoch: plan.Epoch}, func(ctx context.Context) error { return activate.Ready(ctx, t, t, plan) })
+		return l.Take(ctx, storage.CutOff{Volume: plan.Volume.Spec, Epoch: plan.Epoch}, func(ctx context.Context) error { return activate.Ready(ctx, t, t, plan) })
 	})
 	if err != nil {
 		return nil, err
@@ -100,13 +102,13 @@ func (v *openImage) usePool(n *node, job volume.Job) error {
 	case slices.ContainsFunc(n.here, func(h *holding) bool { return h.client != nil && h.client.img == v.img && h.client.alive }):
 		return nil
 	case job.Epoch == 0:
-		return broken(worker.CodeBusy, "the LUN is not in use on this node")
+		return broken(fault.CodeBusy, "the LUN is not in use on this node")
 	case n.w.shape.NoAbort && job.Snapshot.RollBack == "":
-		return broken(worker.CodeImageFeatures, "the LUN allows changes of its thin pool only while the service runs")
+		return broken(fault.CodeImageFeatures, "the LUN allows changes of its thin pool only while the service runs")
 	}
 	return v.img.onLUN(v.p, v.s, n, func(ctx context.Context, l takeover.LUN) error {
 		l.NodeNumber = job.NodeNumber
-		return l.Borrow(ctx, worker.CutOff{Volume: job.Volume.Spec, Epoch: job.Epoch})
+		return l.Borrow(ctx, storage.CutOff{Volume: job.Volume.Spec, Epoch: job.Epoch})
 	})
 }
 

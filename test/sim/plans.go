@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	realceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/nut"
@@ -130,9 +132,9 @@ func (d *daemon) askCeph(ctx context.Context, r worker.Request) (worker.Response
 		return worker.Response{}, err
 	}
 	if !w.net.reachesCeph(d.n) {
-		return worker.Response{}, broken(worker.CodeCephAway, "Ceph does not answer")
+		return worker.Response{}, broken(fault.CodeCephAway, "Ceph does not answer")
 	}
-	answer, staying := worker.Response{Health: &realceph.Health{}, Cost: &worker.Cost{}}, 0
+	answer, staying := worker.Response{Health: &realceph.Health{}, Cost: &storage.Cost{}}, 0
 	for i, n := range w.nodes {
 		switch id := strconv.Itoa(i); {
 		case !w.shape.Converged:

@@ -7,9 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/rollback"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // content is what an image has, apart from its metadata.
@@ -125,7 +126,7 @@ func (v openImage) Replace(_ context.Context, was, is string) error {
 	case v.cl != nil && v.lost(), v.keyless():
 		return errDevice
 	case v.img.order != was:
-		return broken(worker.CodeBusy, "the order to roll the image back was changed at the same time")
+		return broken(fault.CodeBusy, "the order to roll the image back was changed at the same time")
 	}
 	if v.img.order = is; is == "" && was != "" && !v.img.mixed() && v.cl != nil {
 		v.img.past.undone = append(v.img.past.undone, v.img.past.target.saved)
@@ -155,7 +156,7 @@ func (v openImage) Restore(ctx context.Context, to pkgceph.Snapshot, done uint64
 	w, img := v.p.w, v.img
 	at := slices.IndexFunc(img.snaps, func(s *snap) bool { return s.ID == to.ID })
 	if at < 0 {
-		return broken(worker.CodeSnapshot, "the snapshot was removed")
+		return broken(fault.CodeSnapshot, "the snapshot was removed")
 	}
 	from := img.snaps[at]
 	img.size = max(img.size, from.Size)
@@ -230,7 +231,7 @@ func (cl *client) restore(k int, from *snap) bool {
 
 // savedBy returns the snapshot that an order names for the state before the rollback.
 func savedBy(order string) string {
-	var o worker.Rollback
+	var o storage.Rollback
 	_ = json.Unmarshal([]byte(order), &o) // package rollback has read it
 	return o.Saved
 }

@@ -5,22 +5,22 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	history "github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
 // This file gives the operator and the checks what the commands of keepone would show.
 
-var statusFeatures = []report.Feature{opennebula.Status, opennebula.ProtectionStatus, planned.Status}
+var statusFeatures = []diagnosis.Feature{opennebula.Status, opennebula.ProtectionStatus, planned.Status}
 
 // status returns what `keepone status` shows. The cluster has a leader.
-func (w *World) status() report.Status { return report.NewStatus(w.snapshot(), statusFeatures) }
+func (w *World) status() diagnosis.Status { return diagnosis.NewStatus(w.snapshot(), statusFeatures) }
 
 // snapshot returns what the leader gives to the command line.
 func (w *World) snapshot() op.Snapshot {
@@ -76,11 +76,11 @@ func (w *World) hasAdvice(machine core.NodeName, words string) bool {
 	if !w.hasLeader() {
 		return false
 	}
-	advises := func(p report.Problem) bool {
+	advises := func(p diagnosis.Problem) bool {
 		isAbout := machine == "" || p.Finding().Subject.Name == string(machine)
 		return isAbout && strings.Contains(p.Next, words)
 	}
-	return slices.ContainsFunc(w.status().Cards, func(c report.Card) bool {
+	return slices.ContainsFunc(w.status().Cards, func(c diagnosis.Card) bool {
 		hasStep := machine == "" && strings.Contains(strings.Join(c.Steps, " "), words)
 		return !c.Wait && (hasStep || slices.ContainsFunc(c.Details, advises))
 	})

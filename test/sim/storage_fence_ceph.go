@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 	cephPoll      = 100 * time.Millisecond
 )
 
-var errBlocklisted = broken(worker.CodeBlocklisted, "this client has been cut off")
+var errBlocklisted = broken(fault.CodeBlocklisted, "this client has been cut off")
 
 // addressesOf returns the addresses of a machine. Its Ceph clients use the first one.
 func addressesOf(n *node) []netip.Addr { return []netip.Addr{linkAddr(n.id, 0), linkAddr(n.id, 1)} }
@@ -75,7 +75,7 @@ func (f fenceCeph) await(ctx context.Context, isDone func() bool) error {
 	deadline := w.now + lostHostTimeout
 	for !w.ceph.answers() || !w.net.reachesCeph(f.n) || !isDone() {
 		if clock.Pause(ctx, cephPoll) != nil || w.now >= deadline {
-			return broken(worker.CodeCephAway, "Ceph does not respond")
+			return broken(fault.CodeCephAway, "Ceph does not respond")
 		}
 	}
 	return spanOf(ctx).Err()
@@ -123,7 +123,7 @@ func (f fenceCeph) CheckPermissions(ctx context.Context, pools []string) error {
 		return err
 	}
 	if !f.mayBlock() || f.c.w.ceph.keeps {
-		return broken(worker.CodeNoCap, "client.keepone is not permitted to remove entries from Ceph's blocklist")
+		return broken(fault.CodeNoCap, "client.keepone is not permitted to remove entries from Ceph's blocklist")
 	}
 	if len(pools) == 0 {
 		return nil
@@ -198,7 +198,7 @@ func (f fenceCeph) Block(ctx context.Context, block pkgceph.HostBlock) error {
 		return err
 	}
 	if !f.mayBlock() {
-		return broken(worker.CodeNoCap, "the keyring may not blocklist")
+		return broken(fault.CodeNoCap, "the keyring may not blocklist")
 	}
 	for _, h := range f.c.hostsAt(block.Addresses) {
 		f.c.checkBlock(h)

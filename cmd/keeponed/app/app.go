@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -67,7 +68,7 @@ type App struct {
 	replica    *replica.Replica
 	observer   *observe.Observer
 	helpers    worker.Helpers
-	cephUser   *worker.CephUser
+	cephUser   *storage.CephUser
 	bmcs       *fence.Reader
 	overrides  *cephmon.Overrides
 	placement  cephnotify.Placement
@@ -124,7 +125,7 @@ func New(o Options) (*App, error) {
 	a := &App{
 		file: o.File, log: o.Log, id: id, instance: instance,
 		helpers:   worker.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
-		cephUser:  worker.NewCephUser(o.File.Ceph.User, o.File.Ceph.Keyring),
+		cephUser:  storage.NewCephUser(o.File.Ceph.User, o.File.Ceph.Keyring),
 		overrides: MonitorOverrides(o.File.RunDir),
 		current:   make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
 	}
@@ -160,8 +161,8 @@ func New(o Options) (*App, error) {
 }
 
 // ceph returns the settings for helpers. They follow a rotation of the key.
-func (a *App) ceph() worker.Ceph {
-	return worker.Ceph{Conf: a.file.Ceph.Conf, Monitors: filepath.Join(a.file.DataDir, monhost.File)}.Following(a.cephUser)
+func (a *App) ceph() storage.Ceph {
+	return storage.Ceph{Conf: a.file.Ceph.Conf, Monitors: filepath.Join(a.file.DataDir, monhost.File)}.Following(a.cephUser)
 }
 
 // preparedStarter passes each plan to the features before it starts the activation.

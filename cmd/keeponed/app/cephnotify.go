@@ -64,7 +64,7 @@ func (c cephMachine) monitors() []cephmon.Monitor {
 }
 
 func (cephMachine) LeaveMonitors(off []netip.Addr) error {
-	_, err := netif.Disconnect(off, cephmon.IsMonitorPort)
+	_, err := netif.Disconnect(off, ceph.IsMonitorPort)
 	return err
 }
 
@@ -103,7 +103,7 @@ func (c cephMachine) ReplaceQuorum(ctx context.Context, off []netip.Addr) error 
 }
 
 func (cephMachine) MonitorResponds(ctx context.Context, at []netip.Addr) bool {
-	return ceph.AnyResponds(ctx, cephmon.MonitorAddresses(at))
+	return ceph.AnyResponds(ctx, ceph.MonitorEndpoints(at))
 }
 
 func (c cephMachine) CallElection(ctx context.Context, at []netip.Addr) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -108,7 +109,7 @@ type storageHelper struct {
 func (h storageHelper) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
 	if r.Costs != nil || r.OSDs != nil || r.Health != nil {
 		if state := h.app.replica.State(); !state.Spec.UsesCeph() {
-			return worker.Response{Cost: &worker.Cost{}, Up: &worker.Up{}, Health: &ceph.Health{}}, nil
+			return worker.Response{Cost: &storage.Cost{}, Up: &storage.Up{}, Health: &ceph.Health{}}, nil
 		}
 	}
 	return h.Control.Do(ctx, r)

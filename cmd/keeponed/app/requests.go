@@ -10,7 +10,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
-	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -90,7 +89,7 @@ func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _
 	}
 	if command.Keys, err = a.members.MissingKeys(ctx); err != nil {
 		if a.replica.Leader() == "" {
-			return nil, &api.Error{Code: api.CodeNoQuorum, Message: replica.ErrNoLeader.Error()}
+			return nil, &api.Error{Code: api.CodeNoQuorum, Message: api.ErrNoLeader.Error()}
 		}
 		return nil, err
 	}

@@ -8,10 +8,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 var (
@@ -28,8 +29,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func codeOf(err error) worker.Code {
-	if failure, ok := errors.AsType[*worker.Failure](err); ok {
+func codeOf(err error) fault.Code {
+	if failure, ok := errors.AsType[*fault.Failure](err); ok {
 		return failure.Code
 	}
 	return ""
@@ -58,12 +59,12 @@ func register(t *testing.T, target *fakelun.Target, node string, key takeover.Ke
 
 func takeAs(t *testing.T, target *fakelun.Target, node string, epoch core.Epoch) {
 	t.Helper()
-	must(t, nodeAt(target, node, proceed, 0, 1).Take(t.Context(), worker.CutOff{Epoch: epoch}, proceed))
+	must(t, nodeAt(target, node, proceed, 0, 1).Take(t.Context(), storage.CutOff{Epoch: epoch}, proceed))
 }
 
 // Each operation reports the failure of any of its commands, and sends no further one.
 func TestLUNStopsAtAFailedCommand(t *testing.T) {
-	ctx, next := t.Context(), worker.CutOff{Epoch: 6}
+	ctx, next := t.Context(), storage.CutOff{Epoch: 6}
 	take := func(l takeover.LUN) error { return l.Take(ctx, next, proceed) }
 	rejoin := func(l takeover.LUN) error { return l.Rejoin(ctx, keyOfA) }
 	unchanged := func(*fakelun.Target) {}
@@ -82,7 +83,7 @@ func TestLUNStopsAtAFailedCommand(t *testing.T) {
 			func(l takeover.LUN) error { return l.RemoveOldKeys(ctx, keyOfA) },
 		},
 		"fence": {func(target *fakelun.Target) { takeAs(t, target, "c", 6) }, func(l takeover.LUN) error {
-			_, err := l.CutOff(ctx, worker.CutOff{Epoch: 7})
+			_, err := l.CutOff(ctx, storage.CutOff{Epoch: 7})
 			return err
 		}},
 	} {
@@ -177,8 +178,8 @@ func TestLUNRejoinAfterLostKeys(t *testing.T) {
 // A failure of the storage is no refusal: the holder keeps its key, and tries again.
 func TestLUNRejoinKeepsKeyAfterFailure(t *testing.T) {
 	target := heldByA(t)
-	away := interruption{at: 1, action: func() error { return &worker.Failure{Code: worker.CodeCephAway} }}
-	if err := nodeAt(target, "a", away.before, 0, 1).Rejoin(t.Context(), keyOfA); codeOf(err) != worker.CodeCephAway || !writes(target, "a") {
+	away := interruption{at: 1, action: func() error { return &fault.Failure{Code: fault.CodeCephAway} }}
+	if err := nodeAt(target, "a", away.before, 0, 1).Rejoin(t.Context(), keyOfA); codeOf(err) != fault.CodeCephAway || !writes(target, "a") {
 		t.Errorf("%v, and the target is %+v", err, *target)
 	}
 }
@@ -217,7 +218,7 @@ func borrow(t *testing.T, target *fakelun.Target, machine string, number int, be
 	t.Helper()
 	l := nodeAt(target, machine, before, 0, 1)
 	l.Node, l.NodeNumber = "debian", number
-	return l.Borrow(t.Context(), worker.CutOff{Epoch: 6})
+	return l.Borrow(t.Context(), storage.CutOff{Epoch: 6})
 }
 
 // I1: two jobs on a stopped service have the same epoch, and their nodes may have the same host name. At most one can
@@ -263,7 +264,7 @@ func TestLUNKeyFormat(t *testing.T) {
 	target := fakelun.New(new(core.Epoch))
 	l := nodeAt(target, "a", proceed, 0)
 	l.NodeNumber = 15
-	must(t, l.Borrow(t.Context(), worker.CutOff{Volume: core.VolumeSpec{Owner: "sim/one"}, Epoch: 2}))
+	must(t, l.Borrow(t.Context(), storage.CutOff{Volume: core.VolumeSpec{Owner: "sim/one"}, Epoch: 2}))
 	if got := target.Keys()[0].String(); got != job {
 		t.Errorf("a job has the key %s, want %s", got, job)
 	}
@@ -281,8 +282,8 @@ func TestLUNProofDependsOnTarget(t *testing.T) {
 	} {
 		target := heldByA(t)
 		change(target)
-		_, err := nodeAt(target, "b", proceed, 0).CutOff(t.Context(), worker.CutOff{Epoch: 6})
-		if codeOf(err) != worker.CodeNoCap || !strings.Contains(err.Error(), reason.Error()) {
+		_, err := nodeAt(target, "b", proceed, 0).CutOff(t.Context(), storage.CutOff{Epoch: 6})
+		if codeOf(err) != fault.CodeNoCap || !strings.Contains(err.Error(), reason.Error()) {
 			t.Errorf("%v: the fence ends with %v", reason, err)
 		}
 		if !writes(target, "a") || len(target.Keys()) > 1 || *target.Epoch != 5 {
@@ -297,7 +298,7 @@ func TestLUNProofDependsOnTarget(t *testing.T) {
 
 	b := nodeAt(heldByA(t), "b", proceed, 0, 1)
 	b.Unit = plainUnit{b.Unit}
-	did, err := b.CutOff(t.Context(), worker.CutOff{Epoch: 6})
+	did, err := b.CutOff(t.Context(), storage.CutOff{Epoch: 6})
 	if err != nil || !slices.Equal(did.Preempted, []string{keyOfA.String()}) || did.Reserved != takeover.NewKey("", "b", 6, false).String() {
 		t.Errorf("a complete target: %+v, %v", did, err)
 	}
@@ -313,7 +314,7 @@ func (s secretive) CanAbort(_ context.Context, own takeover.Key) (bool, error) {
 // I6: some targets show what they lack only after the registration.
 func TestLUNProofIsTestedWithTheKey(t *testing.T) {
 	b := takeover.LUN{Unit: secretive{fakelun.Unit{Target: heldByA(t), Node: "b", Paths: []int{0}, Before: proceed}}}
-	if _, err := b.CutOff(t.Context(), worker.CutOff{Epoch: 6}); codeOf(err) != worker.CodeNoCap {
+	if _, err := b.CutOff(t.Context(), storage.CutOff{Epoch: 6}); codeOf(err) != fault.CodeNoCap {
 		t.Errorf("without PREEMPT AND ABORT: %v", err)
 	}
 
@@ -324,7 +325,7 @@ func TestLUNProofIsTestedWithTheKey(t *testing.T) {
 			target.Volatile = !getsAPTPL || len(target.Keys()) == 0
 			return nil
 		}
-		if _, err := nodeAt(target, "b", activate, 0).CutOff(t.Context(), worker.CutOff{Epoch: 6}); (err == nil) != getsAPTPL {
+		if _, err := nodeAt(target, "b", activate, 0).CutOff(t.Context(), storage.CutOff{Epoch: 6}); (err == nil) != getsAPTPL {
 			t.Errorf("APTPL after the registration: %t; %v", getsAPTPL, err)
 		}
 	}
@@ -337,10 +338,10 @@ func TestLUNWithoutReservations(t *testing.T) {
 	target.Bare = true
 	b := nodeAt(target, "b", proceed, 0)
 	stopped := errors.New("stopped")
-	if err := b.Take(t.Context(), worker.CutOff{Epoch: 6}, func(context.Context) error { return stopped }); !errors.Is(err, stopped) || *target.Epoch != 5 {
+	if err := b.Take(t.Context(), storage.CutOff{Epoch: 6}, func(context.Context) error { return stopped }); !errors.Is(err, stopped) || *target.Epoch != 5 {
 		t.Errorf("without a lease: %v, epoch %d", err, *target.Epoch)
 	}
-	if err := b.Take(t.Context(), worker.CutOff{Epoch: 4}, proceed); codeOf(err) != worker.CodeEpochAhead || *target.Epoch != 5 {
+	if err := b.Take(t.Context(), storage.CutOff{Epoch: 4}, proceed); codeOf(err) != fault.CodeEpochAhead || *target.Epoch != 5 {
 		t.Errorf("with an older epoch: %v, epoch %d", err, *target.Epoch)
 	}
 }
@@ -362,7 +363,7 @@ func TestLUNKeyDisappears(t *testing.T) {
 	const preemption = 9 // after three checks of two commands each, the registration and a test for the abort
 	target := heldByA(t)
 	leaves := interruption{at: preemption, action: func() error { register(t, target, "a", 0); return nil }}
-	did, err := nodeAt(target, "b", leaves.before, 0).CutOff(t.Context(), worker.CutOff{Epoch: 6})
+	did, err := nodeAt(target, "b", leaves.before, 0).CutOff(t.Context(), storage.CutOff{Epoch: 6})
 	if err != nil || len(did.Preempted) > 0 || writes(target, "a") {
 		t.Errorf("%+v, %v, and the target is %+v", did, err, *target)
 	}
@@ -373,13 +374,13 @@ func TestLUNGivesUp(t *testing.T) {
 	const afterRegistration = 4
 	target := heldByA(t)
 	removal := interruption{at: afterRegistration, action: func() error { register(t, target, "b", 0); return nil }}
-	err := nodeAt(target, "b", removal.before, 0).Take(t.Context(), worker.CutOff{Epoch: 6}, proceed)
+	err := nodeAt(target, "b", removal.before, 0).Take(t.Context(), storage.CutOff{Epoch: 6}, proceed)
 	if err == nil || !strings.Contains(err.Error(), "has removed the key") {
 		t.Errorf("after the removal of its key: %v", err)
 	}
 
 	stubborn := func(context.Context) error { register(t, target, "a", keyOfA); return nil }
-	if _, err := nodeAt(target, "b", stubborn, 0).CutOff(t.Context(), worker.CutOff{Epoch: 6}); err == nil {
+	if _, err := nodeAt(target, "b", stubborn, 0).CutOff(t.Context(), storage.CutOff{Epoch: 6}); err == nil {
 		t.Error("the old holder has its key again, and the fence counts as a proof")
 	}
 }
@@ -389,14 +390,14 @@ func TestLUNClaim(t *testing.T) {
 	target := heldByA(t)
 	register(t, target, "x", strangersKey)
 	b := nodeAt(target, "b", proceed, 0)
-	if err := b.Borrow(t.Context(), worker.CutOff{Epoch: 6}); codeOf(err) != worker.CodeImageStranger {
+	if err := b.Borrow(t.Context(), storage.CutOff{Epoch: 6}); codeOf(err) != fault.CodeImageStranger {
 		t.Errorf("without a claim: %v", err)
 	}
 	b.Claim = true
-	if err := b.Borrow(t.Context(), worker.CutOff{Epoch: 5}); codeOf(err) != worker.CodeEpochAhead || !writes(target, "a") {
+	if err := b.Borrow(t.Context(), storage.CutOff{Epoch: 5}); codeOf(err) != fault.CodeEpochAhead || !writes(target, "a") {
 		t.Errorf("a claim at the holder's epoch: %v", err)
 	}
-	must(t, b.Borrow(t.Context(), worker.CutOff{Epoch: 6}))
+	must(t, b.Borrow(t.Context(), storage.CutOff{Epoch: 6}))
 	if writes(target, "x") || writes(target, "a") {
 		t.Errorf("after the claim the target is %+v", *target)
 	}

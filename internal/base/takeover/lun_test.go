@@ -7,11 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/takeovertest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func proceed(context.Context) error { return nil }
@@ -28,7 +29,7 @@ func writes(target *fakelun.Target, name string) bool {
 func heldByA(t *testing.T) *fakelun.Target {
 	t.Helper()
 	target := fakelun.New(new(core.Epoch))
-	if err := nodeAt(target, "a", proceed, 0).Take(t.Context(), worker.CutOff{Epoch: 5}, proceed); err != nil {
+	if err := nodeAt(target, "a", proceed, 0).Take(t.Context(), storage.CutOff{Epoch: 5}, proceed); err != nil {
 		t.Fatal(err)
 	}
 	return target
@@ -50,15 +51,15 @@ func TestLUNIsAStorage(t *testing.T) {
 // TestLUNInterrupted lets c take the LUN at epoch 7 before each command of a slower node in turn.
 func TestLUNInterrupted(t *testing.T) {
 	for name, slow := range map[string]func(takeover.LUN) error{
-		"b starts":  func(l takeover.LUN) error { return l.Take(t.Context(), worker.CutOff{Epoch: 6}, proceed) },
-		"b fences":  func(l takeover.LUN) error { _, err := l.CutOff(t.Context(), worker.CutOff{Epoch: 7}); return err },
+		"b starts":  func(l takeover.LUN) error { return l.Take(t.Context(), storage.CutOff{Epoch: 6}, proceed) },
+		"b fences":  func(l takeover.LUN) error { _, err := l.CutOff(t.Context(), storage.CutOff{Epoch: 7}); return err },
 		"a rejoins": func(l takeover.LUN) error { return l.Rejoin(t.Context(), takeover.NewKey("", "a", 5, true)) },
 	} {
 		for at, reached := 0, true; reached; at++ {
 			target, commands, node := heldByA(t), 0, name[:1]
 			err := slow(nodeAt(target, node, func(ctx context.Context) error {
 				if commands++; commands == at+1 {
-					if err := nodeAt(target, "c", proceed, 0, 1).Take(ctx, worker.CutOff{Epoch: 7}, proceed); err != nil {
+					if err := nodeAt(target, "c", proceed, 0, 1).Take(ctx, storage.CutOff{Epoch: 7}, proceed); err != nil {
 						t.Fatalf("%s, command %d: %v", name, at, err)
 					}
 				}
@@ -83,7 +84,7 @@ func TestLUNRejoin(t *testing.T) {
 		"the target has lost keys":  {(*fakelun.Target).Forget, [2]bool{true, true}},
 		"a stranger has registered": {stranger, [2]bool{true, false}},
 		"it was cut off": {func(target *fakelun.Target) {
-			_, _ = nodeAt(target, "b", proceed, 0).CutOff(t.Context(), worker.CutOff{Epoch: 6})
+			_, _ = nodeAt(target, "b", proceed, 0).CutOff(t.Context(), storage.CutOff{Epoch: 6})
 		}, [2]bool{}},
 	} {
 		target := heldByA(t)
@@ -97,9 +98,9 @@ func TestLUNRejoin(t *testing.T) {
 // A cluster that has lost its newest grant fences the previous holder with the epoch of that grant.
 func TestLUNFenceSparesAHolderOfItsOwnEpoch(t *testing.T) {
 	target := heldByA(t)
-	_, err := nodeAt(target, "b", proceed, 0).CutOff(t.Context(), worker.CutOff{Epoch: 5})
-	failure, isFailure := errors.AsType[*worker.Failure](err)
-	if !isFailure || failure.Code != worker.CodeEpochAhead || !strings.Contains(failure.Message, "of a later holder, with epoch 5") {
+	_, err := nodeAt(target, "b", proceed, 0).CutOff(t.Context(), storage.CutOff{Epoch: 5})
+	failure, isFailure := errors.AsType[*fault.Failure](err)
+	if !isFailure || failure.Code != fault.CodeEpochAhead || !strings.Contains(failure.Message, "of a later holder, with epoch 5") {
 		t.Errorf("the fence returned %v", err)
 	}
 	if !writes(target, "a") {
@@ -110,18 +111,18 @@ func TestLUNFenceSparesAHolderOfItsOwnEpoch(t *testing.T) {
 func TestLUNRefusals(t *testing.T) {
 	target := heldByA(t)
 	b := nodeAt(target, "b", proceed, 0)
-	foreign := worker.CutOff{Epoch: 9, Volume: core.VolumeSpec{Owner: "another/service"}}
+	foreign := storage.CutOff{Epoch: 9, Volume: core.VolumeSpec{Owner: "another/service"}}
 	if err := b.Take(t.Context(), foreign, proceed); err == nil || writes(target, "b") {
 		t.Errorf("the LUN of another service was taken: %v", err)
 	}
-	if err := nodeAt(target, "a", proceed, 0).Take(t.Context(), worker.CutOff{Epoch: 4}, proceed); err == nil || b.Take(t.Context(), worker.CutOff{Epoch: 5}, proceed) == nil {
+	if err := nodeAt(target, "a", proceed, 0).Take(t.Context(), storage.CutOff{Epoch: 4}, proceed); err == nil || b.Take(t.Context(), storage.CutOff{Epoch: 5}, proceed) == nil {
 		t.Errorf("a late start has replaced the key of its own node: %v", err)
 	}
-	if target.Forget(); b.Take(t.Context(), worker.CutOff{Epoch: 4}, proceed) == nil || !writes(target, "a") {
+	if target.Forget(); b.Take(t.Context(), storage.CutOff{Epoch: 4}, proceed) == nil || !writes(target, "a") {
 		t.Error("without keys, a lower epoch than that of the first block gets the reservation")
 	}
 	target.Volatile = true
-	if _, err := b.CutOff(t.Context(), worker.CutOff{Epoch: 6}); err == nil {
+	if _, err := b.CutOff(t.Context(), storage.CutOff{Epoch: 6}); err == nil {
 		t.Error("a reservation that a power cut ends is a proof")
 	}
 	c := nodeAt(target, "c", proceed, 0)

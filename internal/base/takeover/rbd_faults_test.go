@@ -11,16 +11,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const oldClient = "192.0.2.7:0/78"
 
 var (
 	errCephAway = errors.New("no response")
-	afterOld    = worker.CutOff{Epoch: 2, From: []netip.Addr{netip.MustParseAddr("192.0.2.7")}}
+	afterOld    = storage.CutOff{Epoch: 2, From: []netip.Addr{netip.MustParseAddr("192.0.2.7")}}
 )
 
 // hooked calls before ahead of each operation of a scripted image, and fails the operation with its error.
@@ -84,7 +85,7 @@ func TestRBDStopsAtAFailedOperation(t *testing.T) {
 
 // The caller learns whether the lock may still be held, and the first cause is kept.
 func TestAcquireReportsEachFailure(t *testing.T) {
-	for failing, wantCode := range map[string]worker.Code{"unlock": worker.CodeEpochAhead, "epoch": ""} {
+	for failing, wantCode := range map[string]fault.Code{"unlock": fault.CodeEpochAhead, "epoch": ""} {
 		h := hooked{stored: 3, before: func(operation string) error {
 			if operation == failing {
 				return errCephAway
@@ -133,7 +134,7 @@ func TestCutOffGivesUp(t *testing.T) {
 		}}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := takeover.CutOff(ctx, h, afterOld); codeOf(err) != worker.CodeUnknown {
+		if _, err := takeover.CutOff(ctx, h, afterOld); codeOf(err) != fault.CodeUnknown {
 			t.Errorf("after %d rounds: %v", nonce, err)
 		}
 	})
@@ -203,12 +204,12 @@ func TestCutOffComparesAddresses(t *testing.T) {
 		{"odd", "odd", true},
 		{"odd", "other", false},
 	} {
-		order := worker.CutOff{Epoch: 2, Addresses: []string{c.committed}, From: []netip.Addr{{}}}
+		order := storage.CutOff{Epoch: 2, Addresses: []string{c.committed}, From: []netip.Addr{{}}}
 		did, err := takeover.CutOff(t.Context(), &scripted{owners: []string{c.owner}}, order)
 		if c.isOurs && (err != nil || len(did.Blocklisted) != 1) {
 			t.Errorf("%+v: %+v, %v", c, did, err)
 		}
-		if !c.isOurs && codeOf(err) != worker.CodeImageStranger {
+		if !c.isOurs && codeOf(err) != fault.CodeImageStranger {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

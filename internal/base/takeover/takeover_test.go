@@ -9,10 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/takeovertest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func TestFake(t *testing.T) {
@@ -70,7 +71,7 @@ func (s *scripted) want(t *testing.T, did ...string) {
 func TestOwnerWithoutWatch(t *testing.T) {
 	t.Parallel()
 	s := &scripted{owners: []string{"192.0.2.7:0/78"}}
-	order := worker.CutOff{Epoch: 2, From: []netip.Addr{netip.MustParseAddr("192.0.2.7")}}
+	order := storage.CutOff{Epoch: 2, From: []netip.Addr{netip.MustParseAddr("192.0.2.7")}}
 	if _, err := takeover.CutOff(t.Context(), s, order); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,7 @@ func TestOwnerWithoutWatch(t *testing.T) {
 // TestClearWaits: a new holder waits for a watch that its OSD drops late, within its limit.
 func TestClearWaits(t *testing.T) {
 	const old = "192.0.2.7:0/78"
-	order := worker.CutOff{Epoch: 2, From: []netip.Addr{netip.MustParseAddr("192.0.2.7")}}
+	order := storage.CutOff{Epoch: 2, From: []netip.Addr{netip.MustParseAddr("192.0.2.7")}}
 	synctest.Test(t, func(t *testing.T) {
 		s := &scripted{watchers: []string{old}}
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -173,13 +174,13 @@ func TestCutOffTakesTheLockOfAJob(t *testing.T) {
 	t.Parallel()
 	const job, stranger = "10.0.0.2:0/5", "10.0.0.2:0/6"
 	img := &scripted{owners: []string{job}, job: job}
-	if _, err := takeover.CutOff(t.Context(), img, worker.CutOff{Epoch: 2}); err != nil {
+	if _, err := takeover.CutOff(t.Context(), img, storage.CutOff{Epoch: 2}); err != nil {
 		t.Fatal(err)
 	}
 	img.want(t, "epoch", "blocklist "+job, "break "+job)
 
 	img = &scripted{owners: []string{stranger}, job: job}
-	if _, err := takeover.CutOff(t.Context(), img, worker.CutOff{Epoch: 2}); !worker.HasCode(err, worker.CodeImageStranger) {
+	if _, err := takeover.CutOff(t.Context(), img, storage.CutOff{Epoch: 2}); !fault.HasCode(err, fault.CodeImageStranger) {
 		t.Errorf("with a foreign owner: %v", err)
 	}
 	img.want(t, "epoch")

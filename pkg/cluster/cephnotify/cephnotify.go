@@ -19,9 +19,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -203,14 +203,14 @@ func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Log
 		if marks {
 			up, err = n.markDead(ctx, osds, off)
 		}
-		failure, _ := errors.AsType[*worker.Failure](err)
+		failure, _ := errors.AsType[*fault.Failure](err)
 		switch {
 		case err == nil && len(up) == 0:
 			return true
 		case err == nil && marks:
 			log.Info("told Ceph that a node is off", "osds", up)
 			return true
-		case failure != nil && failure.Code == worker.CodeNoCap && marks:
+		case failure != nil && failure.Code == fault.CodeNoCap && marks:
 			allowed = false
 			log.Warn("keepone's Ceph user is not permitted to mark OSDs down: "+
 				"Ceph needs about 30 s to notice that the node is off; see keepone ceph setup", "err", err)

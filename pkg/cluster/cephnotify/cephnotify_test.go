@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // cluster is a State that changes, this node, and Ceph.
@@ -77,13 +77,13 @@ func (c *cluster) Up(_ context.Context, at []netip.Addr, markDown bool) ([]strin
 	defer c.lock()()
 	if c.away > 0 {
 		c.away--
-		return nil, &worker.Failure{Code: worker.CodeCephAway}
+		return nil, &fault.Failure{Code: fault.CodeCephAway}
 	}
 	if !c.up || !slices.Contains(at, netip.MustParseAddr("192.0.2.2")) {
 		return nil, nil
 	}
 	if markDown && c.refuses {
-		return nil, &worker.Failure{Code: worker.CodeNoCap}
+		return nil, &fault.Failure{Code: fault.CodeNoCap}
 	}
 	if markDown {
 		c.up = false

@@ -8,9 +8,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // This file is for a node that is down without a proof, as after a pulled plug. It only does sooner what Ceph would do by
@@ -69,12 +69,12 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 		if err == nil && leaderMayMark && n.stillDown(down) {
 			mayMark = false
 			marked, err := n.markSilentDown(ctx, marker, down)
-			failure, _ := errors.AsType[*worker.Failure](err)
+			failure, _ := errors.AsType[*fault.Failure](err)
 			switch {
 			case len(marked) > 0:
 				log.Info("marked the OSDs of a silent node down", "osds", marked)
 				return true
-			case failure != nil && failure.Code == worker.CodeNoCap:
+			case failure != nil && failure.Code == fault.CodeNoCap:
 				log.Warn("keepone's Ceph user is not permitted to mark OSDs down, "+
 					"so Ceph needs about 30 s to notice a lost node: see keepone ceph setup", "err", err)
 			case err != nil:

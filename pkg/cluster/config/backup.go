@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -122,7 +123,7 @@ func readBackup(s section) core.BackupSpec {
 		s.problem("environment", s.fullKey("environment")+": "+problem)
 	}
 	if spec.Every < time.Hour {
-		s.problem("every", fmt.Sprintf("%s is %s: it must be at least 1h", s.fullKey("every"), FormatDuration(spec.Every)))
+		s.problem("every", fmt.Sprintf("%s is %s: it must be at least 1h", s.fullKey("every"), phrase.DurationSetting(spec.Every)))
 	}
 	start, err := time.Parse(timeOfDay, text)
 	if err != nil {
@@ -190,5 +191,5 @@ func formatBackup(b core.BackupSpec) string {
 	if b.Declined {
 		return "declined"
 	}
-	return fmt.Sprintf("to %s every %s from %s UTC, %d full with %d incremental ones", b.Place, FormatDuration(b.Every), formatStart(b.Start), b.Keep, b.FullAfter)
+	return fmt.Sprintf("to %s every %s from %s UTC, %d full with %d incremental ones", b.Place, phrase.DurationSetting(b.Every), formatStart(b.Start), b.Keep, b.FullAfter)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -102,7 +103,7 @@ func formatValue(value any) string {
 	case nil:
 		return none
 	case time.Duration:
-		return FormatDuration(value)
+		return phrase.DurationSetting(value)
 	case netip.Addr:
 		if !value.IsValid() {
 			return none

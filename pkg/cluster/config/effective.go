@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
@@ -23,9 +22,9 @@ func EffectiveDocument(spec core.Spec) string {
 	t := spec.Timing
 	w.line("# Every setting, defaults included. Passwords are hidden.\n# To change the document, edit the output of: keepone config show --document")
 	w.line("#\n# What happens if a node is silent for:")
-	w.line("#   %-6s suspect: its BMC and its storage clients are read", FormatDuration(t.Suspect))
-	w.line("#   %-6s lease: the node pauses its services. %s later the leader relies on that", FormatDuration(t.Lease), FormatDuration(t.LeaseMargin))
-	w.line("#   %-6s down: the node may be fenced", FormatDuration(t.Down))
+	w.line("#   %-6s suspect: its BMC and its storage clients are read", phrase.DurationSetting(t.Suspect))
+	w.line("#   %-6s lease: the node pauses its services. %s later the leader relies on that", phrase.DurationSetting(t.Lease), phrase.DurationSetting(t.LeaseMargin))
+	w.line("#   %-6s down: the node may be fenced", phrase.DurationSetting(t.Down))
 	w.line("")
 	topSettings.show(w, spec)
 	w.line("\n[timing]")
@@ -178,9 +177,4 @@ func (w *documentWriter) service(s core.ServiceSpec) {
 		probeSettings.show(w, probe)
 	}
 	w.shares(s.Shares)
-}
-
-// FormatDuration returns a duration as it is written in the files: 10m, not 10m0s.
-func FormatDuration(d time.Duration) string {
-	return phrase.DurationSetting(d)
 }

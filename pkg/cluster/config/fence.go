@@ -9,6 +9,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2/unstable"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
@@ -148,7 +149,7 @@ func readDevice(s section) core.FenceDevice {
 		s.problem("agent", fmt.Sprintf("%s does not cut a machine's power, so its response proves nothing", d.Agent))
 	}
 	if d.Limit > maxDeviceLimit {
-		s.problem("limit", fmt.Sprintf("%s is %s: at most %s fit into a fencing attempt", s.fullKey("limit"), FormatDuration(d.Limit), FormatDuration(maxDeviceLimit)))
+		s.problem("limit", fmt.Sprintf("%s is %s: at most %s fit into a fencing attempt", s.fullKey("limit"), phrase.DurationSetting(d.Limit), phrase.DurationSetting(maxDeviceLimit)))
 	}
 	return d
 }

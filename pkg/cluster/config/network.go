@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -80,7 +81,7 @@ func readMoveAfter(s section) time.Duration {
 	limit := s.duration("move_after", core.DefaultMoveAfter)
 	if limit < minMoveAfter {
 		s.problem("move_after", fmt.Sprintf("%s is %s: use at least %s, and longer than a switch takes to reboot",
-			s.fullKey("move_after"), FormatDuration(limit), FormatDuration(minMoveAfter)))
+			s.fullKey("move_after"), phrase.DurationSetting(limit), phrase.DurationSetting(minMoveAfter)))
 	}
 	if limit == core.DefaultMoveAfter {
 		return 0

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
@@ -231,7 +232,7 @@ func readWatchdog(s section) Watchdog {
 		s.problem("device", fmt.Sprintf("%s is %q: it must have a number, such as \"/dev/watchdog0\". `ls /sys/class/watchdog` lists them", s.fullKey("device"), w.Device))
 	case w.Timeout < minWatchdogTimeout || w.Timeout > maxWatchdogTimeout || w.Timeout%time.Second != 0:
 		s.problem("timeout", fmt.Sprintf("%s is %s: it must be whole seconds, from %s to %s", s.fullKey("timeout"),
-			FormatDuration(w.Timeout), FormatDuration(minWatchdogTimeout), FormatDuration(maxWatchdogTimeout)))
+			phrase.DurationSetting(w.Timeout), phrase.DurationSetting(minWatchdogTimeout), phrase.DurationSetting(maxWatchdogTimeout)))
 	}
 	if w.Device == "" {
 		return Watchdog{}

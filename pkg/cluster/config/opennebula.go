@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -96,7 +97,7 @@ func readGuests(s section) (g core.GuestsSpec) {
 	after := s.duration("guests_after", 0)
 	if after != 0 && after < minGuestsAfter {
 		s.problem("guests_after", fmt.Sprintf("%s is %s: use at least %s, and longer than any pause of your switches",
-			s.fullKey("guests_after"), FormatDuration(after), FormatDuration(minGuestsAfter)))
+			s.fullKey("guests_after"), phrase.DurationSetting(after), phrase.DurationSetting(minGuestsAfter)))
 	} else {
 		g.After = after
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -179,7 +180,7 @@ func checkPowerTable(r *reader, doc document, opts Options) {
 		doc.root.problem("power", fmt.Sprintf("[power] needs 1 to %d [[power.ups]]", maxUPSes))
 	case p.LowDelay > maxLowDelay:
 		p.at.problem("low_delay", fmt.Sprintf("power.low_delay is %s: it must be at most %s, because a low battery lasts only minutes",
-			FormatDuration(p.LowDelay), FormatDuration(maxLowDelay)))
+			phrase.DurationSetting(p.LowDelay), phrase.DurationSetting(maxLowDelay)))
 	case p.StartAbove < p.LowBelow:
 		p.at.problem("start_above", fmt.Sprintf("power.start_above is %d, and low_below %d: the cluster would start with a low battery", p.StartAbove, p.LowBelow))
 	}
@@ -230,7 +231,7 @@ func (d optionalDuration) String() string {
 	if d == 0 {
 		return "none"
 	}
-	return FormatDuration(time.Duration(d))
+	return phrase.DurationSetting(time.Duration(d))
 }
 
 func optionalNumber(n *int) any {

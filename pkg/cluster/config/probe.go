@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -125,7 +126,7 @@ func formatProbes(probes []core.ProbeSpec) string {
 				text += " " + part
 			}
 		}
-		text = fmt.Sprintf("%s every %s within %s, %d failures", text, FormatDuration(p.Interval), FormatDuration(p.Timeout), p.Failures)
+		text = fmt.Sprintf("%s every %s within %s, %d failures", text, phrase.DurationSetting(p.Interval), phrase.DurationSetting(p.Timeout), p.Failures)
 		if p.WarnOnly() {
 			text += ", action warn"
 		}

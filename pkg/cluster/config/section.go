@@ -12,6 +12,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2/unstable"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
@@ -123,13 +124,13 @@ func (s section) duration(key string, fallback time.Duration) time.Duration {
 	if err != nil {
 		rule := `it must be a duration with its unit, such as "3s" or "200ms"`
 		if meant := guessDuration(entry.value.text); meant > 0 {
-			rule = "write " + quoteTOML(FormatDuration(meant))
+			rule = "write " + quoteTOML(phrase.DurationSetting(meant))
 		}
 		s.problem(key, fmt.Sprintf("%s is %q: %s", s.fullKey(key), entry.value.text, rule))
 		return fallback
 	}
 	if d <= 0 || d > maxDuration {
-		s.problem(key, fmt.Sprintf("%s is %s: it must be more than 0 and at most %s", s.fullKey(key), d, FormatDuration(maxDuration)))
+		s.problem(key, fmt.Sprintf("%s is %s: it must be more than 0 and at most %s", s.fullKey(key), d, phrase.DurationSetting(maxDuration)))
 		return fallback
 	}
 	return d

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -137,11 +138,11 @@ func readRestart(s section) core.RestartSpec {
 	restart.MaxBackoff = s.duration("max_backoff", max(restart.MaxBackoff, restart.Backoff))
 	if restart.MaxBackoff < restart.Backoff {
 		s.problem("max_backoff", fmt.Sprintf("%s is %s, less than backoff, which is %s",
-			s.fullKey("max_backoff"), FormatDuration(restart.MaxBackoff), FormatDuration(restart.Backoff)))
+			s.fullKey("max_backoff"), phrase.DurationSetting(restart.MaxBackoff), phrase.DurationSetting(restart.Backoff)))
 	}
 	return restart
 }
 
 func formatRestart(r core.RestartSpec) string {
-	return fmt.Sprintf("%d failures in %s, pause %s to %s", r.Failures, FormatDuration(r.Window), FormatDuration(r.Backoff), FormatDuration(r.MaxBackoff))
+	return fmt.Sprintf("%d failures in %s, pause %s to %s", r.Failures, phrase.DurationSetting(r.Window), phrase.DurationSetting(r.Backoff), phrase.DurationSetting(r.MaxBackoff))
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 )
 
 // setting declares one key of a table whose values are stored in T. The key's row in the manual and its lines in
@@ -127,7 +129,7 @@ func tomlValue(value any) string {
 		}
 		return quoteTOML(hiddenText)
 	case time.Duration:
-		return quoteTOML(FormatDuration(value))
+		return quoteTOML(phrase.DurationSetting(value))
 	case fmt.Stringer:
 		return quoteTOML(value.String())
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -105,32 +106,32 @@ func checkTiming(doc document) {
 	}{
 		{
 			3*t.Heartbeat > t.Suspect, "suspect", "suspect must be at least 3 × heartbeat, so that one lost packet is tolerated",
-			fmt.Sprintf("suspect is %s, heartbeat %s", FormatDuration(t.Suspect), FormatDuration(t.Heartbeat)),
+			fmt.Sprintf("suspect is %s, heartbeat %s", phrase.DurationSetting(t.Suspect), phrase.DurationSetting(t.Heartbeat)),
 		},
 		{
 			t.Suspect >= t.Lease, "lease", "lease must be more than suspect",
-			fmt.Sprintf("lease is %s, suspect %s", FormatDuration(t.Lease), FormatDuration(t.Suspect)),
+			fmt.Sprintf("lease is %s, suspect %s", phrase.DurationSetting(t.Lease), phrase.DurationSetting(t.Suspect)),
 		},
 		{
 			t.Lease > t.Down, "down", "down must be at least lease, so that a node has stopped its services before it may be powered off",
-			fmt.Sprintf("down is %s, lease %s", FormatDuration(t.Down), FormatDuration(t.Lease)),
+			fmt.Sprintf("down is %s, lease %s", phrase.DurationSetting(t.Down), phrase.DurationSetting(t.Lease)),
 		},
 		{
 			t.Lease-t.AckInterval() < maxTimeWithoutLeader(t)+t.Heartbeat, "lease",
 			"five sixths of lease must be at least 4 × raft_election + heartbeat, so that services survive a leader election",
-			fmt.Sprintf("lease is %s, raft_election %s, heartbeat %s", FormatDuration(t.Lease), FormatDuration(t.RaftElection), FormatDuration(t.Heartbeat)),
+			fmt.Sprintf("lease is %s, raft_election %s, heartbeat %s", phrase.DurationSetting(t.Lease), phrase.DurationSetting(t.RaftElection), phrase.DurationSetting(t.Heartbeat)),
 		},
 		{
 			t.LeaseMargin < 100*time.Millisecond, "lease_margin",
-			"lease_margin must be at least 100ms: the guard needs time to stop a service", "lease_margin is " + FormatDuration(t.LeaseMargin),
+			"lease_margin must be at least 100ms: the guard needs time to stop a service", "lease_margin is " + phrase.DurationSetting(t.LeaseMargin),
 		},
-		{t.Lease > time.Minute, "lease", "lease must be at most 1m: clocks drift apart", "lease is " + FormatDuration(t.Lease)},
-		{t.Heartbeat < 10*time.Millisecond, "heartbeat", "heartbeat must be at least 10ms", "heartbeat is " + FormatDuration(t.Heartbeat)},
+		{t.Lease > time.Minute, "lease", "lease must be at most 1m: clocks drift apart", "lease is " + phrase.DurationSetting(t.Lease)},
+		{t.Heartbeat < 10*time.Millisecond, "heartbeat", "heartbeat must be at least 10ms", "heartbeat is " + phrase.DurationSetting(t.Heartbeat)},
 		{
 			t.RaftElection < 50*time.Millisecond, "raft_election", "raft_election must be at least 50ms",
-			"raft_election is " + FormatDuration(t.RaftElection),
+			"raft_election is " + phrase.DurationSetting(t.RaftElection),
 		},
-		{t.OffReadings > 5*time.Second, "off_readings", "off_readings must be at most 5s", "off_readings is " + FormatDuration(t.OffReadings)},
+		{t.OffReadings > 5*time.Second, "off_readings", "off_readings must be at most 5s", "off_readings is " + phrase.DurationSetting(t.OffReadings)},
 	} {
 		if rule.violated {
 			at.problem(rule.key, fmt.Sprintf("timing: %s; %s", rule.have, rule.rule))

@@ -8,10 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const gap = 150 * time.Millisecond
@@ -28,7 +29,7 @@ type scene struct {
 	policy   core.Policy
 	machine  machine
 	noBMC    bool
-	storage  storage
+	storage  fakeStorage
 	noCeph   bool
 	noShoot  bool
 	lease    time.Duration // until it ends; negative: never
@@ -50,17 +51,17 @@ func off() machine { return machine{guid: ourGUID, slow: 10 * time.Millisecond, 
 
 func with(m machine, change func(*machine)) machine { change(&m); return m }
 
-func works() storage { return storage{took: 30 * time.Millisecond, say: cuts} }
+func works() fakeStorage { return fakeStorage{took: 30 * time.Millisecond, say: cuts} }
 
-func gives(say func(int) (worker.CutOffDid, error)) storage {
-	return storage{took: 30 * time.Millisecond, say: say}
+func gives(say func(int) (storage.CutOffDid, error)) fakeStorage {
+	return fakeStorage{took: 30 * time.Millisecond, say: say}
 }
 
 func scenes() map[string]scene {
 	dead := machine{guid: ourGUID, dead: true}
 	return map[string]scene{
 		"already off": {
-			policy: anyOf, machine: off(), storage: storage{took: time.Hour, say: cuts},
+			policy: anyOf, machine: off(), storage: fakeStorage{took: time.Hour, say: cuts},
 			want: "bmc-off", atLeast: gap, atMost: gap + 50*time.Millisecond,
 		},
 		"on, storage works":                 {policy: anyOf, machine: on(), storage: works(), want: "storage", atMost: 40 * time.Millisecond},
@@ -71,24 +72,24 @@ func scenes() map[string]scene {
 		"lease never ends, off":             {policy: anyOf, machine: off(), storage: works(), lease: -1, want: "bmc-off", atLeast: gap, atMost: time.Second},
 		"watchers left, may power off":      {policy: anyOf, machine: on(), storage: gives(leavesWatchers), want: "bmc-off", orders: 1, atLeast: fence.DefaultPatience, atMost: 2 * time.Second},
 		"watchers left, no power-off":       {policy: anyOf, machine: on(), storage: gives(leavesWatchers), noShoot: true, fails: true, atLeast: 15 * time.Second, noteSays: "watchers of the old holder are left"},
-		"stranger":                          {policy: anyOf, machine: on(), storage: gives(fails(worker.CodeImageStranger)), want: "bmc-off", orders: 1, atMost: time.Second},
-		"other client, no power-off":        {policy: anyOf, machine: on(), storage: gives(fails(worker.CodeImageStranger)), noShoot: true, fails: true, atLeast: 15 * time.Second, noteSays: "power is on"},
-		"stranger, bmc dead":                {policy: anyOf, machine: dead, storage: gives(fails(worker.CodeImageStranger)), fails: true, atLeast: 15 * time.Second, noteSays: "image-stranger"},
-		"stranger, wrong password":          {policy: anyOf, machine: with(on(), func(m *machine) { m.fails = ipmi.ErrPassword }), storage: gives(fails(worker.CodeImageStranger)), fails: true, atMost: time.Second, noteSays: "nothing is left to try"},
-		"storage unknown":                   {policy: anyOf, machine: on(), storage: gives(fails(worker.CodeUnknown)), want: "bmc-off", orders: 1, atLeast: fence.DefaultPatience, atMost: 2 * time.Second},
-		"ceph away":                         {policy: anyOf, machine: on(), storage: gives(fails(worker.CodeCephAway)), want: "bmc-off", orders: 1, atLeast: fence.DefaultPatience, atMost: 2 * time.Second},
-		"storage hangs":                     {policy: anyOf, machine: on(), storage: storage{took: time.Hour, say: cuts}, want: "bmc-off", orders: 1, atLeast: fence.DefaultPatience, atMost: 2 * time.Second},
-		"storage hangs, no power-off":       {policy: anyOf, machine: on(), storage: storage{took: time.Hour, say: cuts}, noShoot: true, fails: true, atLeast: 15 * time.Second},
+		"stranger":                          {policy: anyOf, machine: on(), storage: gives(fails(fault.CodeImageStranger)), want: "bmc-off", orders: 1, atMost: time.Second},
+		"other client, no power-off":        {policy: anyOf, machine: on(), storage: gives(fails(fault.CodeImageStranger)), noShoot: true, fails: true, atLeast: 15 * time.Second, noteSays: "power is on"},
+		"stranger, bmc dead":                {policy: anyOf, machine: dead, storage: gives(fails(fault.CodeImageStranger)), fails: true, atLeast: 15 * time.Second, noteSays: "image-stranger"},
+		"stranger, wrong password":          {policy: anyOf, machine: with(on(), func(m *machine) { m.fails = ipmi.ErrPassword }), storage: gives(fails(fault.CodeImageStranger)), fails: true, atMost: time.Second, noteSays: "nothing is left to try"},
+		"storage unknown":                   {policy: anyOf, machine: on(), storage: gives(fails(fault.CodeUnknown)), want: "bmc-off", orders: 1, atLeast: fence.DefaultPatience, atMost: 2 * time.Second},
+		"ceph away":                         {policy: anyOf, machine: on(), storage: gives(fails(fault.CodeCephAway)), want: "bmc-off", orders: 1, atLeast: fence.DefaultPatience, atMost: 2 * time.Second},
+		"storage hangs":                     {policy: anyOf, machine: on(), storage: fakeStorage{took: time.Hour, say: cuts}, want: "bmc-off", orders: 1, atLeast: fence.DefaultPatience, atMost: 2 * time.Second},
+		"storage hangs, no power-off":       {policy: anyOf, machine: on(), storage: fakeStorage{took: time.Hour, say: cuts}, noShoot: true, fails: true, atLeast: 15 * time.Second},
 		"storage comes back":                {policy: anyOf, machine: dead, storage: gives(afterTries(4)), want: "storage", atLeast: 600 * time.Millisecond, atMost: 2 * time.Second},
 		"no storage here":                   {policy: anyOf, machine: on(), noCeph: true, want: "bmc-off", orders: 1, atMost: time.Second},
 		"bmc only":                          {policy: bmcOnly, machine: on(), storage: works(), want: "bmc-off", orders: 1, atMost: time.Second},
 		"bmc only, no power-off":            {policy: bmcOnly, machine: on(), storage: works(), noShoot: true, fails: true, atLeast: 15 * time.Second},
 		"bmc only, dead":                    {policy: bmcOnly, machine: dead, storage: works(), fails: true, atLeast: 15 * time.Second, noteSays: "no response in time"},
-		"storage only, never power-off":     {policy: ceph, machine: on(), storage: gives(fails(worker.CodeNoCap)), fails: true, atLeast: 15 * time.Second},
+		"storage only, never power-off":     {policy: ceph, machine: on(), storage: gives(fails(fault.CodeNoCap)), fails: true, atLeast: 15 * time.Second},
 		"all, on":                           {policy: allOf, machine: on(), storage: works(), want: "storage bmc-off", orders: 1, atMost: time.Second},
 		"all, off":                          {policy: allOf, machine: off(), storage: works(), want: "storage bmc-off", atMost: time.Second},
 		"all, bmc dead":                     {policy: allOf, machine: dead, storage: works(), want: "storage", fails: true, atLeast: 15 * time.Second},
-		"all, storage refused":              {policy: allOf, machine: off(), storage: gives(fails(worker.CodeNoCap)), want: "bmc-off", fails: true, atMost: time.Second},
+		"all, storage refused":              {policy: allOf, machine: off(), storage: gives(fails(fault.CodeNoCap)), want: "bmc-off", fails: true, atMost: time.Second},
 		"slow to go off":                    {policy: bmcOnly, machine: with(on(), func(m *machine) { m.lag = 5 * time.Second }), want: "bmc-off", orders: 3, atLeast: 5 * time.Second, atMost: 6 * time.Second},
 		"slow bmc":                          {policy: bmcOnly, machine: with(on(), func(m *machine) { m.slow = 900 * time.Millisecond }), want: "bmc-off", orders: 1, atMost: 10 * time.Second},
 		"slow login and answers":            {policy: bmcOnly, machine: with(on(), func(m *machine) { m.slow, m.login = 1600*time.Millisecond, 6400*time.Millisecond }), want: "bmc-off", orders: 1, atLeast: 15 * time.Second, atMost: 21 * time.Second},
@@ -108,7 +109,7 @@ func scenes() map[string]scene {
 		"no target, client scope":           {noTarget: true, machine: on(), noShoot: true, had: []core.Proof{{Kind: core.ProofStorage, BootID: "boot/1", Service: "one", Epoch: 7}}, fails: true, atLeast: 15 * time.Second},
 		"whole":                             {whole: true, policy: anyOf, machine: on(), storage: works(), lease: time.Second, want: "bmc-off", orders: 1, atMost: 500 * time.Millisecond},
 		"whole, bmc dead":                   {whole: true, policy: anyOf, machine: dead, storage: works(), lease: time.Second, want: "storage", fails: true, atLeast: 15 * time.Second},
-		"whole node, bmc dead, holder runs": {whole: true, policy: anyOf, machine: dead, storage: storage{say: func(int) (worker.CutOffDid, error) { panic("cut off a holder that has its lease") }}, lease: -1, fails: true, atLeast: 15 * time.Second, noteSays: "lease has not expired"},
+		"whole node, bmc dead, holder runs": {whole: true, policy: anyOf, machine: dead, storage: fakeStorage{say: func(int) (storage.CutOffDid, error) { panic("cut off a holder that has its lease") }}, lease: -1, fails: true, atLeast: 15 * time.Second, noteSays: "lease has not expired"},
 		"whole, all":                        {whole: true, policy: allOf, machine: on(), storage: works(), lease: time.Second, want: "bmc-off storage", orders: 1, atLeast: time.Second, atMost: 2 * time.Second},
 		"whole, client scope":               {whole: true, policy: anyOf, machine: on(), storage: works(), noShoot: true, had: []core.Proof{{Kind: core.ProofStorage, BootID: "boot/1", Service: "one", Epoch: 7}}, fails: true, want: "storage", atLeast: 15 * time.Second},
 		"nothing at all":                    {policy: anyOf, noBMC: true, noCeph: true, fails: true, atMost: 0, noteSays: "nothing is left to try"},
@@ -117,10 +118,10 @@ func scenes() map[string]scene {
 	}
 }
 
-func afterTries(n int) func(int) (worker.CutOffDid, error) {
-	return func(call int) (worker.CutOffDid, error) {
+func afterTries(n int) func(int) (storage.CutOffDid, error) {
+	return func(call int) (storage.CutOffDid, error) {
 		if call < n {
-			return worker.CutOffDid{}, context.DeadlineExceeded
+			return storage.CutOffDid{}, context.DeadlineExceeded
 		}
 		return cuts(call)
 	}
@@ -246,7 +247,7 @@ func TestRunningServiceKeepsItsStorage(t *testing.T) {
 func TestLeaseEndsDuringTheCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []core.Proof
-		s := scene{policy: ceph, machine: on(), storage: storage{took: 400 * time.Millisecond, say: cuts}, lease: 200 * time.Millisecond}
+		s := scene{policy: ceph, machine: on(), storage: fakeStorage{took: 400 * time.Millisecond, say: cuts}, lease: 200 * time.Millisecond}
 		order, parts := s.set(t, &got)
 		if !fence.Attempt(t.Context(), order, parts).Confirmed || s.storage.calls != 2 {
 			t.Errorf("%d cut-offs, proofs %v", s.storage.calls, got)
@@ -277,7 +278,7 @@ func TestNothingAfterTheCancel(t *testing.T) {
 func TestStorageBeforeTheLeaseProvesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []core.Proof
-		s := scene{policy: ceph, machine: on(), lease: time.Second, storage: gives(func(call int) (worker.CutOffDid, error) {
+		s := scene{policy: ceph, machine: on(), lease: time.Second, storage: gives(func(call int) (storage.CutOffDid, error) {
 			if call == 1 {
 				return cuts(call)
 			}
@@ -294,11 +295,11 @@ func TestStorageBeforeTheLeaseProvesNothing(t *testing.T) {
 func TestTwoTargets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []core.Proof
-		s := scene{policy: anyOf, machine: on(), storage: gives(func(call int) (worker.CutOffDid, error) {
+		s := scene{policy: anyOf, machine: on(), storage: gives(func(call int) (storage.CutOffDid, error) {
 			if call == 1 {
 				return cuts(call)
 			}
-			return fails(worker.CodeImageStranger)(call)
+			return fails(fault.CodeImageStranger)(call)
 		})}
 		order, parts := s.set(t, &got)
 		order.Targets = append(order.Targets, fence.Target{Target: core.Target{Service: "two", Epoch: 3}, Policy: anyOf})

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // run runs the executor until it has nothing to do. The test's end stops it.
@@ -87,9 +87,9 @@ func TestExecutorWaitsForTheEndOfTheLease(t *testing.T) {
 		c, order := newCluster(t)
 		c.withGrant(false)
 		x, calls := c.executor(), 0
-		x.cfg.Storage = cutOffFunc(func() (worker.CutOffDid, error) {
+		x.cfg.Storage = cutOffFunc(func() (storage.CutOffDid, error) {
 			calls++
-			return worker.CutOffDid{}, nil
+			return storage.CutOffDid{}, nil
 		})
 		run(t, x)
 		c.touch(t)

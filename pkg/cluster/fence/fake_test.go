@@ -5,9 +5,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -140,16 +141,16 @@ func (m *machine) Check(ctx context.Context) (ipmi.Report, error) {
 
 func (m *machine) Close() error { return nil }
 
-// storage is a fake that answers after took with the result of say for this call.
-type storage struct {
+// fakeStorage is a fake that answers after took with the result of say for this call.
+type fakeStorage struct {
 	took time.Duration
-	say  func(call int) (worker.CutOffDid, error)
+	say  func(call int) (storage.CutOffDid, error)
 
 	calls int
 	began []time.Time
 }
 
-func (s *storage) CutOff(ctx context.Context, _ worker.CutOff) (worker.CutOffDid, error) {
+func (s *fakeStorage) CutOff(ctx context.Context, _ storage.CutOff) (storage.CutOffDid, error) {
 	fakes.Lock()
 	s.calls++
 	call := s.calls
@@ -157,22 +158,22 @@ func (s *storage) CutOff(ctx context.Context, _ worker.CutOff) (worker.CutOffDid
 	fakes.Unlock()
 	select {
 	case <-ctx.Done():
-		return worker.CutOffDid{}, ctx.Err()
+		return storage.CutOffDid{}, ctx.Err()
 	case <-time.After(s.took):
 		return s.say(call)
 	}
 }
 
-func cuts(int) (worker.CutOffDid, error) {
-	return worker.CutOffDid{Blocklisted: []string{"10.0.0.1:0/7"}, OSDMapEpoch: 12}, nil
+func cuts(int) (storage.CutOffDid, error) {
+	return storage.CutOffDid{Blocklisted: []string{"10.0.0.1:0/7"}, OSDMapEpoch: 12}, nil
 }
 
-func fails(code worker.Code) func(int) (worker.CutOffDid, error) {
-	return func(int) (worker.CutOffDid, error) {
-		return worker.CutOffDid{}, &worker.Failure{Code: code, Message: string(code)}
+func fails(code fault.Code) func(int) (storage.CutOffDid, error) {
+	return func(int) (storage.CutOffDid, error) {
+		return storage.CutOffDid{}, &fault.Failure{Code: code, Message: string(code)}
 	}
 }
 
-func leavesWatchers(int) (worker.CutOffDid, error) {
-	return worker.CutOffDid{Watchers: []string{"10.0.0.1:0/8"}}, nil
+func leavesWatchers(int) (storage.CutOffDid, error) {
+	return storage.CutOffDid{Watchers: []string{"10.0.0.1:0/8"}}, nil
 }

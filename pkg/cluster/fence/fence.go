@@ -8,9 +8,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // BMC contains the functions of a node's BMC that a fence needs. *ipmi.BMC implements it. Each call returns
@@ -21,18 +21,18 @@ type BMC interface {
 	Identity(ctx context.Context) (string, error)
 }
 
-// Storage cuts off the clients of a lost holder from a volume. A *worker.Failure with a code other than
+// Storage cuts off the clients of a lost holder from a volume. A *fault.Failure with a code other than
 // unknown means that the cut-off certainly failed. After any other error the result is unknown. Each call returns
 // when its context is done, and may be repeated. Calls for several services may run in parallel.
 type Storage interface {
-	CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error)
+	CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error)
 }
 
 // Target is one grant that the attempt is to cut off.
 type Target struct {
 	core.Target
 	Policy core.Policy
-	CutOff worker.CutOff // the order for Storage
+	CutOff storage.CutOff // the order for Storage
 	// Stopped: the service can't run on the node any more, so it may be cut off before the leader
 	// counts its lease as ended. A running service must not be cut off (I8): it could acknowledge a
 	// record whose commit failed, because Linux ignores a failed journal commit in unlink.

@@ -7,10 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -153,15 +154,15 @@ func untilLeaseEnded(ctx context.Context, co Coordinator, index int, note string
 
 // refused reports whether a cut-off certainly did not happen and would not the next time either.
 func refused(err error) bool {
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if !errors.As(err, &failure) {
 		return false
 	}
-	return failure.Code != worker.CodeUnknown && failure.Code != worker.CodeCephAway
+	return failure.Code != fault.CodeUnknown && failure.Code != fault.CodeCephAway
 }
 
 // describeCutOff returns what a cut-off did, for operators.
-func describeCutOff(did worker.CutOffDid) string {
+func describeCutOff(did storage.CutOffDid) string {
 	if len(did.Preempted) > 0 {
 		return fmt.Sprintf("preempted %s, only the key %s is left on each path", strings.Join(did.Preempted, " "), did.Reserved)
 	}

@@ -9,10 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // recorder is a Coordinator whose permission and lease do not change. It records what a method reports.
@@ -164,12 +165,12 @@ func TestReadingsThatAreNoProof(t *testing.T) {
 	}
 }
 
-type cutOffFunc func() (worker.CutOffDid, error)
+type cutOffFunc func() (storage.CutOffDid, error)
 
-func (f cutOffFunc) CutOff(context.Context, worker.CutOff) (worker.CutOffDid, error) { return f() }
+func (f cutOffFunc) CutOff(context.Context, storage.CutOff) (storage.CutOffDid, error) { return f() }
 
 func TestStorageProofSaysWhatWasDone(t *testing.T) {
-	for want, did := range map[string]worker.CutOffDid{
+	for want, did := range map[string]storage.CutOffDid{
 		"blocklisted x, osdmap epoch 7, no watcher of the old holder is left, its lease has expired": {Blocklisted: []string{"x"}, OSDMapEpoch: 7},
 		"blocklisted x, broke the lock of y, osdmap epoch 7":                                         {Blocklisted: []string{"x"}, Broken: []string{"y"}, OSDMapEpoch: 7},
 		"found no client to blocklist, no watcher of the old holder is left":                         {},
@@ -177,7 +178,7 @@ func TestStorageProofSaysWhatWasDone(t *testing.T) {
 		"preempted j, only the key k is left on each path":                                           {Reserved: "k", Preempted: []string{"j"}},
 	} {
 		g := &recorder{leaseEnded: true}
-		CutOff(t.Context(), orderWith(onlyStorage), 0, cutOffFunc(func() (worker.CutOffDid, error) { return did, nil }), g)
+		CutOff(t.Context(), orderWith(onlyStorage), 0, cutOffFunc(func() (storage.CutOffDid, error) { return did, nil }), g)
 		if proof := g.last().proof; proof == nil || proof.Kind != core.ProofStorage || !strings.HasPrefix(proof.Reading, want) {
 			t.Errorf("got %+v, want %q", proof, want)
 		}
@@ -197,9 +198,9 @@ func TestStorageIsKeptWithinTheLease(t *testing.T) {
 		order := orderWith(onlyStorage)
 		order.Targets[0].Stopped, order.WholeNode = c.stopped, c.wholeNode
 		ctx, cancel := context.WithCancel(t.Context())
-		CutOff(ctx, order, 0, cutOffFunc(func() (worker.CutOffDid, error) {
+		CutOff(ctx, order, 0, cutOffFunc(func() (storage.CutOffDid, error) {
 			cancel()
-			return worker.CutOffDid{}, nil
+			return storage.CutOffDid{}, nil
 		}), &recorder{})
 		if cuts := ctx.Err() != nil; cuts != c.cuts {
 			t.Errorf("%s: it is cut off: %t", name, cuts)
@@ -209,7 +210,7 @@ func TestStorageIsKeptWithinTheLease(t *testing.T) {
 }
 
 func TestOnlyACertainFailureEndsTheCutOff(t *testing.T) {
-	for _, err := range []error{errors.New("lost"), &worker.Failure{Code: worker.CodeUnknown}, &worker.Failure{Code: worker.CodeCephAway}} {
+	for _, err := range []error{errors.New("lost"), &fault.Failure{Code: fault.CodeUnknown}, &fault.Failure{Code: fault.CodeCephAway}} {
 		if refused(err) {
 			t.Errorf("%#v is not tried again", err)
 		}
@@ -240,12 +241,12 @@ func TestPowerOnSaysWhyTheMachineIsNotOn(t *testing.T) {
 }
 
 func TestFailedCutOffIsRepeatedUnlessItWasRefused(t *testing.T) {
-	for code, want := range map[worker.Code]int{worker.CodeCephAway: 2, "denied": 1} {
+	for code, want := range map[fault.Code]int{fault.CodeCephAway: 2, "denied": 1} {
 		synctest.Test(t, func(t *testing.T) {
 			calls, g := 0, &recorder{leaseEnded: true}
-			CutOff(within(t, 2*firstRetry), orderWith(onlyStorage), 0, cutOffFunc(func() (worker.CutOffDid, error) {
+			CutOff(within(t, 2*firstRetry), orderWith(onlyStorage), 0, cutOffFunc(func() (storage.CutOffDid, error) {
 				calls++
-				return worker.CutOffDid{}, &worker.Failure{Code: code}
+				return storage.CutOffDid{}, &fault.Failure{Code: code}
 			}), g)
 			if calls != want || g.last().proof != nil {
 				t.Errorf("%s: %d calls, then %+v", code, calls, g.last())

@@ -3,8 +3,8 @@ package fence
 import (
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Targets returns the grants that a committed order must cut off, with the storage order for each
@@ -19,7 +19,7 @@ func Targets(state core.State, order core.Fence) []Target {
 		if spec == nil || hasEnded {
 			continue
 		}
-		cut := worker.CutOff{Volume: spec.Volume, Epoch: t.Epoch + 1, Addresses: slices.Clone(svc.Grant.Clients)}
+		cut := storage.CutOff{Volume: spec.Volume, Epoch: t.Epoch + 1, Addresses: slices.Clone(svc.Grant.Clients)}
 		if node != nil {
 			cut.From = slices.Clone(node.Links)
 		}

@@ -18,13 +18,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence/fencetest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // sim is a real ipmi_sim on loopback; its machine's power is a file. The file `stuck` makes it take orders and
@@ -153,14 +154,14 @@ func TestSim(t *testing.T) {
 	for name, row := range map[string]struct {
 		guid, password string
 		set            func(*testing.T, sim)
-		storage        func(int) (worker.CutOffDid, error)
+		storage        func(int) (storage.CutOffDid, error)
 		policy         core.Policy
 		want           string
 		stillOn        bool
 		most           time.Duration
 	}{
 		"live":                 {policy: bmcOnly, want: "bmc-off", most: time.Second},
-		"off already":          {policy: anyOf, storage: fails(worker.CodeCephAway), want: "bmc-off", set: func(t *testing.T, s sim) { s.write(t, "power", "0\n") }, most: time.Second},
+		"off already":          {policy: anyOf, storage: fails(fault.CodeCephAway), want: "bmc-off", set: func(t *testing.T, s sim) { s.write(t, "power", "0\n") }, most: time.Second},
 		"slow":                 {policy: bmcOnly, want: "bmc-off", set: func(t *testing.T, s sim) { s.write(t, "late", "0.2") }, most: 2 * time.Second},
 		"dead":                 {policy: bmcOnly, stillOn: true, set: func(t *testing.T, s sim) { s.signal(t, syscall.SIGSTOP) }, most: limit + time.Second},
 		"dead, storage works":  {policy: anyOf, storage: cuts, want: "storage", stillOn: true, set: func(t *testing.T, s sim) { s.signal(t, syscall.SIGSTOP) }, most: time.Second},
@@ -168,7 +169,7 @@ func TestSim(t *testing.T) {
 		"swapped":              {policy: bmcOnly, guid: otherGUID, stillOn: true, most: time.Second},
 		"swapped and off":      {policy: bmcOnly, guid: otherGUID, set: func(t *testing.T, s sim) { s.write(t, "power", "0\n") }, most: time.Second},
 		"lies":                 {policy: bmcOnly, stillOn: true, set: func(t *testing.T, s sim) { s.write(t, "stuck", "") }, most: limit + time.Second},
-		"stranger, then power": {policy: anyOf, storage: fails(worker.CodeImageStranger), want: "bmc-off", most: time.Second},
+		"stranger, then power": {policy: anyOf, storage: fails(fault.CodeImageStranger), want: "bmc-off", most: time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if row.guid == "" {
@@ -183,7 +184,7 @@ func TestSim(t *testing.T) {
 			}
 			var parts fence.Storage
 			if row.storage != nil {
-				parts = &storage{say: row.storage}
+				parts = &fakeStorage{say: row.storage}
 			}
 			begin := time.Now()
 			result, got := s.attempt(t, s.open(t, row.password, time.Second), limit, parts, row.policy)

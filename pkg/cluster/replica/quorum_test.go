@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -21,7 +22,7 @@ func TestNoQuorumRefusesInTime(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if outcome, err := f.Propose(ctx, mark(1)); outcome != core.Refused || !errors.Is(err, ErrNoLeader) {
+		if outcome, err := f.Propose(ctx, mark(1)); outcome != core.Refused || !errors.Is(err, api.ErrNoLeader) {
 			t.Errorf("%v, %v", outcome, err)
 		}
 	})

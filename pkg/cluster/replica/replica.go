@@ -22,7 +22,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -30,7 +29,6 @@ import (
 var (
 	ErrDisk         = errors.New("the disk failed; this node has left the Raft group until keeponed is restarted")
 	ErrHalt         = errors.New("this version can't apply a committed command; install the version of the other nodes")
-	ErrNoLeader     = api.ErrNoLeader
 	ErrNotLeader    = errors.New("this node is not the leader")
 	ErrNoQuorum     = errors.New("no quorum responded")
 	ErrRefused      = errors.New("refused")

@@ -261,14 +261,6 @@ func call(ctx context.Context, socket string, order map[string]any) ([]byte, err
 	return answer, err
 }
 
-// IsMonitorPort reports whether Ceph's monitors listen on the port.
-func IsMonitorPort(port uint16) bool { return ceph.IsMonitorPort(port) }
-
-// MonitorAddresses returns where a monitor on a machine with these addresses would listen.
-func MonitorAddresses(machine []netip.Addr) []netip.AddrPort {
-	return ceph.MonitorEndpoints(machine)
-}
-
 // IsOSDPort reports whether Ceph's OSDs listen on ports of this range by default.
 func IsOSDPort(port uint16) bool {
 	const first, last = 6800, 7568 // ms_bind_port_min, and the highest default of ms_bind_port_max

@@ -17,6 +17,7 @@ import (
 	golxc "github.com/lxc/go-lxc"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
@@ -122,7 +123,7 @@ func TestHostSocket(t *testing.T) {
 			if after, err := os.ReadFile(filepath.Join(dir, "config")); err != nil || string(after) != string(before) {
 				t.Errorf("the config on the volume has changed: %v", err)
 			}
-			if mounts := mountsThatName(t, hosts, dir, hostsocket.Inside); len(mounts) > 0 {
+			if mounts := mountsThatName(t, hosts, dir, containerspec.HostSocketDir); len(mounts) > 0 {
 				t.Errorf("the node has the container's mounts too: %q", mounts)
 			}
 		})

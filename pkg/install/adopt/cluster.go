@@ -83,7 +83,7 @@ func (k localCluster) Stop(ctx context.Context) error { return k.request(ctx, co
 func (k localCluster) request(ctx context.Context, kind core.RequestKind) error {
 	answer, err := k.c.SendRequest(ctx, op.Request{Kind: kind, Service: k.service})
 	if err == nil && answer.State == core.RequestOpen {
-		err = fmt.Errorf("the request to %s service %s is %w", kind, k.service, console.ErrInProgress)
+		err = fmt.Errorf("the request to %s service %s is %w", kind, k.service, op.ErrInProgress)
 	}
 	return err
 }

@@ -94,7 +94,7 @@ func proposalText(links []hostnet.Link) (addresses, source string) {
 func (m *Machine) checkLinks(links []netip.Addr, cluster core.Spec) error {
 	for _, node := range cluster.Nodes {
 		if len(node.Links) != len(links) {
-			return fmt.Errorf("node %s has the links %s: each node needs as many, in the same order", node.Name, JoinAddresses(node.Links))
+			return fmt.Errorf("node %s has the links %s: each node needs as many, in the same order", node.Name, phrase.List(node.Links))
 		}
 	}
 	for _, link := range links {
@@ -111,7 +111,7 @@ func (m *Machine) checkLinks(links []netip.Addr, cluster core.Spec) error {
 	}
 	for _, link := range links {
 		if !slices.Contains(local, link.WithZone("")) {
-			return fmt.Errorf("this machine does not have the address %s. It has %s", link, JoinAddresses(local))
+			return fmt.Errorf("this machine does not have the address %s. It has %s", link, phrase.List(local))
 		}
 	}
 	return nil
@@ -150,11 +150,6 @@ func parseLinks(text string) ([]netip.Addr, error) {
 		return nil, errors.New("at least one address is needed")
 	}
 	return links, nil
-}
-
-// JoinAddresses returns the addresses as a list with commas.
-func JoinAddresses(all []netip.Addr) string {
-	return phrase.List(all)
 }
 
 // LocalAddresses returns the addresses of this machine's interfaces.

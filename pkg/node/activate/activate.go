@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -142,7 +143,7 @@ func (r *run) locked(ctx context.Context) error {
 	defer cancel()
 	unlock, err := r.Records.Lock(lockCtx, r.plan.Service)
 	if errors.Is(err, release.ErrBusy) {
-		return fail(worker.CodeBusy, "another activation of %s is in progress on this node", r.plan.Service)
+		return fail(fault.CodeBusy, "another activation of %s is in progress on this node", r.plan.Service)
 	}
 	if err != nil {
 		return err
@@ -188,17 +189,17 @@ func Ready(ctx context.Context, records Records, lease Lease, plan worker.Plan) 
 	}
 	buried, why, err := records.Stopped(plan.Service, plan.Epoch, plan.Attempt)
 	if err != nil {
-		return fail(worker.CodeTombstone, "%s can't tell whether it was stopped: %v", plan.Service, err)
+		return fail(fault.CodeTombstone, "%s can't tell whether it was stopped: %v", plan.Service, err)
 	}
 	if buried {
-		return fail(worker.CodeTombstone, "%s was stopped in the meantime: %s", plan.Service, why)
+		return fail(fault.CodeTombstone, "%s was stopped in the meantime: %s", plan.Service, why)
 	}
 	until, ok, err := lease.Lease(ctx, plan.Service, plan.Epoch)
 	switch {
 	case err != nil:
-		return fail(worker.CodeLease, "can't get the lease of %s from the guard: %v", plan.Service, err)
+		return fail(fault.CodeLease, "can't get the lease of %s from the guard: %v", plan.Service, err)
 	case !ok || until <= boottime.Now():
-		return fail(worker.CodeLease, "no valid lease for %s at epoch %d", plan.Service, plan.Epoch)
+		return fail(fault.CodeLease, "no valid lease for %s at epoch %d", plan.Service, plan.Epoch)
 	}
 	return nil
 }
@@ -231,18 +232,18 @@ func (r *run) takeDown(ctx context.Context) error {
 	return nil
 }
 
-func fail(code worker.Code, format string, args ...any) *worker.Failure {
-	return &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
+func fail(code fault.Code, format string, args ...any) *fault.Failure {
+	return &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 // asFailure returns err as a Failure. A timeout becomes Unknown, never failed.
-func asFailure(ctx context.Context, err error) *worker.Failure {
-	var failure *worker.Failure
+func asFailure(ctx context.Context, err error) *fault.Failure {
+	var failure *fault.Failure
 	if errors.As(err, &failure) {
-		return &worker.Failure{Code: failure.Code, Message: err.Error()}
+		return &fault.Failure{Code: failure.Code, Message: err.Error()}
 	}
 	if ctx.Err() != nil {
-		return fail(worker.CodeUnknown, "timed out: %v", err)
+		return fail(fault.CodeUnknown, "timed out: %v", err)
 	}
-	return fail(worker.CodeUnknown, "%v", err)
+	return fail(fault.CodeUnknown, "%v", err)
 }

@@ -10,15 +10,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-func (s *stage) run() *worker.Failure {
+func (s *stage) run() *fault.Failure {
 	err := Run(s.t.Context(), s.plan, Parts{Records: RunDir(s.plan.Run), Lease: s, Mapper: s, Disk: s, Container: s, Caller: s})
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if err != nil && !errors.As(err, &failure) {
 		s.t.Fatalf("run: %v is no failure", err)
 	}
@@ -45,7 +47,7 @@ func TestOrder(t *testing.T) {
 	}
 	if rec.Epoch != 4 || rec.Run != 2 || rec.Storage.Device != "/dev/loop7" || rec.Storage.Address != "10.0.0.1:0/7" ||
 		rec.Mapper.PID != os.Getpid() || rec.Init.PID != os.Getpid() || rec.HaltSignal != 10 ||
-		!slices.Equal(rec.Network.Links, worker.HostLinks("ko-one")) {
+		!slices.Equal(rec.Network.Links, containerspec.HostLinks("ko-one")) {
 		t.Errorf("record %+v", rec)
 	}
 	unlock, err := release.Lock(t.Context(), s.plan.Run, "one")
@@ -93,7 +95,7 @@ func TestPromotedUndo(t *testing.T) {
 		"say promoted": {"drop loop", "release loop", "cleared", "unmap"},
 	} {
 		s := promotedStage(t)
-		s.failAt[at] = fail(worker.CodeUnknown, "broken")
+		s.failAt[at] = fail(fault.CodeUnknown, "broken")
 		if failure := s.run(); failure == nil {
 			t.Errorf("%s: no failure", at)
 			continue
@@ -104,7 +106,7 @@ func TestPromotedUndo(t *testing.T) {
 		}
 	}
 	s := promotedStage(t)
-	s.failAt["say promoted"], s.failAt["drop loop"] = fail(worker.CodeUnknown, "broken"), errors.New("busy")
+	s.failAt["say promoted"], s.failAt["drop loop"] = fail(fault.CodeUnknown, "broken"), errors.New("busy")
 	if failure := s.run(); failure == nil || !strings.Contains(failure.Message, "busy") || slices.Contains(s.did, "unmap") {
 		t.Errorf("a device that stays loses its mapper: %v, %v", failure, s.did)
 	}
@@ -118,7 +120,7 @@ func TestPromotedAsks(t *testing.T) {
 	for n, next := range steps {
 		s := promotedStage(t)
 		s.leases = func(nth int) bool { return nth <= n }
-		if failure := s.run(); failure == nil || failure.Code != worker.CodeLease || slices.Contains(s.did, next) {
+		if failure := s.run(); failure == nil || failure.Code != fault.CodeLease || slices.Contains(s.did, next) {
 			t.Errorf("%s without a lease: %v, %v", next, failure, s.did)
 		}
 	}
@@ -129,7 +131,7 @@ func TestPromotedAsks(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if failure := s.run(); failure == nil || failure.Code != worker.CodeTombstone || slices.Contains(s.did, next) {
+		if failure := s.run(); failure == nil || failure.Code != fault.CodeTombstone || slices.Contains(s.did, next) {
 			t.Errorf("%s after a stop: %v, %v", next, failure, s.did)
 		}
 	}
@@ -145,7 +147,7 @@ func TestStoppedWhileKept(t *testing.T) {
 	t.Parallel()
 	s := promotedStage(t)
 	s.before["keep loop"] = func() { _ = release.WriteTombstone(s.plan.Run, "one", 4, 2, "by hand") }
-	if failure := s.run(); failure == nil || failure.Code != worker.CodeTombstone || !slices.Contains(s.did, "drop loop") {
+	if failure := s.run(); failure == nil || failure.Code != fault.CodeTombstone || !slices.Contains(s.did, "drop loop") {
 		t.Errorf("it was stopped, and the device stays: %v, %v", failure, s.did)
 	}
 }
@@ -171,8 +173,8 @@ func TestKernelMapping(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	s.krbd, s.plan.Volume.Spec.Mapper = true, "krbd"
-	s.failAt["mount"] = fail(worker.CodeFileSystem, "broken")
-	if failure := s.run(); failure == nil || failure.Code != worker.CodeFileSystem {
+	s.failAt["mount"] = fail(fault.CodeFileSystem, "broken")
+	if failure := s.run(); failure == nil || failure.Code != fault.CodeFileSystem {
 		t.Fatal(failure)
 	}
 	s.want("say lease", "map", "say mapped", "check /dev/rbd0 ext4", "mount", "unmount", "unmap", "say failed")
@@ -182,7 +184,7 @@ func TestKernelMapping(t *testing.T) {
 // is reported last.
 func TestUndo(t *testing.T) {
 	t.Parallel()
-	broken := fail(worker.CodeContainerConfig, "broken")
+	broken := fail(fault.CodeContainerConfig, "broken")
 	for at, undone := range map[string][]string{
 		"map":                   {},
 		"attach /fuse/image":    {"unmap"},
@@ -213,10 +215,10 @@ func TestUndo(t *testing.T) {
 func TestUndoStops(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
-	s.failAt["start"] = fail(worker.CodeContainerStart, "no init")
+	s.failAt["start"] = fail(fault.CodeContainerStart, "no init")
 	s.failAt["unmount"] = errors.New("busy")
 	failure := s.run()
-	if failure == nil || failure.Code != worker.CodeContainerStart || !strings.Contains(failure.Message, "busy") {
+	if failure == nil || failure.Code != fault.CodeContainerStart || !strings.Contains(failure.Message, "busy") {
 		t.Fatal(failure)
 	}
 	if slices.Contains(s.did, "unmap") || slices.Contains(s.did, "cleared") {
@@ -242,7 +244,7 @@ func TestPausedStarter(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if failure := s.run(); failure == nil || failure.Code != worker.CodeTombstone {
+		if failure := s.run(); failure == nil || failure.Code != fault.CodeTombstone {
 			t.Errorf("%s: %v", next, failure)
 		}
 		if slices.Contains(s.did, next) {
@@ -251,7 +253,7 @@ func TestPausedStarter(t *testing.T) {
 	}
 	s := newStage(t)
 	s.before["start"] = func() { _ = release.WriteTombstone(s.plan.Run, "one", 4, 2, "by hand") }
-	if failure := s.run(); failure == nil || failure.Code != worker.CodeTombstone || !slices.Contains(s.did, "kill") || s.init.PID != os.Getpid() {
+	if failure := s.run(); failure == nil || failure.Code != fault.CodeTombstone || !slices.Contains(s.did, "kill") || s.init.PID != os.Getpid() {
 		t.Errorf("a container that started during a stop still runs: %v, %v", failure, s.did)
 	}
 	s = newStage(t)
@@ -270,7 +272,7 @@ func TestTombstoneUnreadable(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(release.Dir(s.plan.Run, "one"), "tombstone"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if failure := s.run(); failure == nil || failure.Code != worker.CodeTombstone {
+	if failure := s.run(); failure == nil || failure.Code != fault.CodeTombstone {
 		t.Errorf("got %v", failure)
 	}
 	s.want("say failed")
@@ -281,8 +283,8 @@ func TestGuardAway(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	err := Ready(t.Context(), RunDir(s.plan.Run), failingGuard{}, s.plan)
-	var failure *worker.Failure
-	if !errors.As(err, &failure) || failure.Code != worker.CodeLease {
+	var failure *fault.Failure
+	if !errors.As(err, &failure) || failure.Code != fault.CodeLease {
 		t.Errorf("got %v", err)
 	}
 }
@@ -301,7 +303,7 @@ func TestLeaseBeforeEachStep(t *testing.T) {
 	for n, next := range all {
 		s := newStage(t)
 		s.leases = func(nth int) bool { return nth <= n }
-		if failure := s.run(); failure == nil || failure.Code != worker.CodeLease {
+		if failure := s.run(); failure == nil || failure.Code != fault.CodeLease {
 			t.Errorf("%s: %v", next, failure)
 		}
 		if slices.Contains(s.did, next) {
@@ -327,7 +329,7 @@ func TestTimeIsUnknown(t *testing.T) {
 	s := newStage(t)
 	s.plan.Limit = 10 * time.Millisecond
 	s.hold = func(ctx context.Context) { <-ctx.Done() }
-	if failure := s.run(); failure == nil || failure.Code != worker.CodeUnknown {
+	if failure := s.run(); failure == nil || failure.Code != fault.CodeUnknown {
 		t.Fatal(failure)
 	}
 }
@@ -336,8 +338,8 @@ func TestVolumeFull(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	s.full = true
-	s.failAt["start"] = fail(worker.CodeContainerStart, "No space left on device")
-	if failure := s.run(); failure == nil || failure.Code != worker.CodeVolumeFull {
+	s.failAt["start"] = fail(fault.CodeContainerStart, "No space left on device")
+	if failure := s.run(); failure == nil || failure.Code != fault.CodeVolumeFull {
 		t.Fatal(failure)
 	}
 }

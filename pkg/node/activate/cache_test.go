@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -37,7 +38,7 @@ func TestCacheCostsNothing(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				on := cacheOf(worker.Plan{Service: "one", Epoch: 7, Volume: worker.Volume{Spec: core.VolumeSpec{Cache: core.CacheSpec{Group: "ssd", Size: 64 << 20}}}})
+				on := cacheOf(worker.Plan{Service: "one", Epoch: 7, Volume: storage.Volume{Spec: core.VolumeSpec{Cache: core.CacheSpec{Group: "ssd", Size: 64 << 20}}}})
 				if c.plain {
 					on.Spec = core.CacheSpec{}
 				}

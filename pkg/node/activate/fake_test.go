@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -57,7 +59,7 @@ func newStage(t *testing.T) *stage {
 	run := t.TempDir()
 	s.plan = worker.Plan{
 		Run: run, Service: "one", Epoch: 4, BootID: "boot/1", Attempt: 2, Limit: 5 * time.Second,
-		Volume: worker.Volume{
+		Volume: storage.Volume{
 			Spec: core.VolumeSpec{Pool: "rbd", Image: "one", FS: "ext4"}, Mount: run + "/mnt", RunDir: release.Dir(run, "one"),
 		},
 		Container: worker.Container{Name: "one", Link: "ko-one"},
@@ -95,7 +97,7 @@ func (s *stage) Map(ctx context.Context, _ worker.Plan) (worker.Mapped, error) {
 		m = worker.Mapped{Address: "10.0.0.1:0/7", Device: "/dev/rbd0"}
 	}
 	if s.taken {
-		return worker.Mapped{}, fail(worker.CodeImageStranger, "another client has it")
+		return worker.Mapped{}, fail(fault.CodeImageStranger, "another client has it")
 	}
 	return m, s.effect("map", func(u *standing) { u.mapper = true })
 }
@@ -170,7 +172,7 @@ func (s *stage) Unmount(context.Context, string) error {
 
 func (s *stage) Start(context.Context, worker.Plan) (release.Process, int, error) {
 	if s.broken {
-		return release.Process{}, 0, fail(worker.CodeContainerConfig, "broken")
+		return release.Process{}, 0, fail(fault.CodeContainerConfig, "broken")
 	}
 	if err := s.effect("start", func(u *standing) { u.container = true }); err != nil {
 		return release.Process{}, 0, err

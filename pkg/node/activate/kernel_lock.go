@@ -1,6 +1,8 @@
 package activate
 
 import (
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -13,7 +15,7 @@ import (
 // fails if Ceph does not respond. It drops its client in both cases, so that neither a process nor a
 // device shows the lock. A stop that finds the mark does not report the volume as vacated (I3), and the
 // cluster breaks the lock. Otherwise every later holder would refuse the image as locked by a stranger.
-func TrackKernelLock(plan worker.Plan, mapImage func() (worker.Mapped, error), inspect func() (*worker.Image, error)) (worker.Mapped, error) {
+func TrackKernelLock(plan worker.Plan, mapImage func() (worker.Mapped, error), inspect func() (*storage.Image, error)) (worker.Mapped, error) {
 	mark := func(kind release.MarkKind) error {
 		return release.Mark(plan.Run, plan.Service, plan.Epoch, plan.Attempt, kind, "")
 	}
@@ -28,13 +30,13 @@ func TrackKernelLock(plan worker.Plan, mapImage func() (worker.Mapped, error), i
 }
 
 // isLockReleased reports whether a mapping that has failed with mapErr has certainly left no lock.
-func isLockReleased(mapErr error, inspect func() (*worker.Image, error)) bool {
-	if worker.HasCode(mapErr, worker.CodeImageStranger) {
+func isLockReleased(mapErr error, inspect func() (*storage.Image, error)) bool {
+	if fault.HasCode(mapErr, fault.CodeImageStranger) {
 		return true // another client has kept the lock
 	}
 	seen, err := inspect()
 	if err != nil {
-		return worker.HasCode(err, worker.CodeImageMissing)
+		return fault.HasCode(err, fault.CodeImageMissing)
 	}
 	return len(seen.Owners) == 0
 }

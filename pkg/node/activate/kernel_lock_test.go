@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -21,8 +23,8 @@ func isLocking(t *testing.T, plan worker.Plan) bool {
 
 func TestTrackKernelLock(t *testing.T) {
 	t.Parallel()
-	killed := fail(worker.CodeUnknown, "run rbd: signal: killed")
-	missing := fail(worker.CodeImageMissing, "no such image")
+	killed := fail(fault.CodeUnknown, "run rbd: signal: killed")
+	missing := fail(fault.CodeImageMissing, "no such image")
 	owners := []string{"10.0.0.1:0/7"}
 	for name, tt := range map[string]struct {
 		mapErr, inspectErr error
@@ -32,9 +34,9 @@ func TestTrackKernelLock(t *testing.T) {
 		"mapped":                  {owners: owners},
 		"killed before the lock":  {mapErr: killed},
 		"killed with the lock":    {mapErr: killed, owners: owners, staysMarked: true},
-		"Ceph does not respond":   {mapErr: killed, inspectErr: fail(worker.CodeCephAway, "timeout"), staysMarked: true},
+		"Ceph does not respond":   {mapErr: killed, inspectErr: fail(fault.CodeCephAway, "timeout"), staysMarked: true},
 		"the image was removed":   {mapErr: missing, inspectErr: missing},
-		"another client holds it": {mapErr: fail(worker.CodeImageStranger, "read-only file system"), owners: owners},
+		"another client holds it": {mapErr: fail(fault.CodeImageStranger, "read-only file system"), owners: owners},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -45,7 +47,7 @@ func TestTrackKernelLock(t *testing.T) {
 				}
 				return worker.Mapped{Device: "/dev/rbd0"}, tt.mapErr
 			}
-			inspect := func() (*worker.Image, error) { return &worker.Image{Owners: tt.owners}, tt.inspectErr }
+			inspect := func() (*storage.Image, error) { return &storage.Image{Owners: tt.owners}, tt.inspectErr }
 			mapped, err := TrackKernelLock(plan, mapImage, inspect)
 			if mapped.Device != "/dev/rbd0" || !errors.Is(err, tt.mapErr) {
 				t.Errorf("got device %q and error %v", mapped.Device, err)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/internal/base/fault"
 )
 
 // TestCephRecovers: a start waits for Ceph only if the plan allows it, and for nothing else.
@@ -12,12 +12,12 @@ func TestCephRecovers(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		patience time.Duration
-		code     worker.Code
+		code     fault.Code
 		starts   bool
 	}{
-		"after the loss of a node": {time.Minute, worker.CodeCephAway, true},
-		"on a quiet day":           {0, worker.CodeCephAway, false},
-		"another problem":          {time.Minute, worker.CodeNoCap, false},
+		"after the loss of a node": {time.Minute, fault.CodeCephAway, true},
+		"on a quiet day":           {0, fault.CodeCephAway, false},
+		"another problem":          {time.Minute, fault.CodeNoCap, false},
 	} {
 		s := newStage(t)
 		s.plan.CephPatience = c.patience
@@ -39,9 +39,9 @@ func TestCephStaysAway(t *testing.T) {
 	t.Parallel()
 	s := newStage(t)
 	s.plan.CephPatience = time.Minute
-	s.failAt["map"] = fail(worker.CodeCephAway, "broken")
+	s.failAt["map"] = fail(fault.CodeCephAway, "broken")
 	s.before["map"] = func() { s.leases = func(int) bool { return false } }
-	if failure := s.run(); failure == nil || failure.Code != worker.CodeLease {
+	if failure := s.run(); failure == nil || failure.Code != fault.CodeLease {
 		t.Errorf("%v", failure)
 	}
 }

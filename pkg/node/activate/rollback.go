@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -18,7 +19,7 @@ import (
 func (r *run) mapRolledBack(ctx context.Context) (worker.Mapped, error) {
 	if !r.plan.Rollback {
 		mapped, err := r.Mapper.Map(ctx, r.plan)
-		if !worker.HasCode(err, worker.CodeRollback) {
+		if !fault.HasCode(err, fault.CodeRollback) {
 			return mapped, err
 		}
 	}
@@ -90,9 +91,9 @@ func (s Spawner) RollBack(ctx context.Context, plan worker.Plan, approve func(ad
 	_ = in.Close() // it stops between two objects, stores its progress, and releases the lock
 	err = end(cmd, false)
 	<-ended
-	why := fail(worker.CodeUnknown, "the rollback was interrupted; the next start continues it")
+	why := fail(fault.CodeUnknown, "the rollback was interrupted; the next start continues it")
 	if ctx.Err() == nil {
-		why = fail(worker.CodeUnknown, "the rollback has made no progress for %s: %s; the next start continues it", worker.RollbackStall, plan.Volume.LookAt())
+		why = fail(fault.CodeUnknown, "the rollback has made no progress for %s: %s; the next start continues it", worker.RollbackStall, plan.Volume.LookAt())
 	}
 	return errors.Join(why, err)
 }
@@ -106,7 +107,7 @@ func rollBackWith(plan worker.Plan, in io.Writer, out io.Reader, approve func(ad
 	for lines := json.NewDecoder(bufio.NewReader(out)); ; {
 		var p worker.RollbackProgress
 		if err := lines.Decode(&p); err != nil {
-			return fail(worker.CodeUnknown, "the rollback process exited without a result: see mapper.log of the service")
+			return fail(fault.CodeUnknown, "the rollback process exited without a result: see mapper.log of the service")
 		}
 		switch {
 		case p.Failure != nil:

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -16,20 +17,20 @@ func TestRollBackFirst(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		refused, fails error
-		code           worker.Code
+		code           fault.Code
 		requested      bool // otherwise the image says that a rollback has begun
 	}{
 		"requested":          {requested: true},
 		"completed":          {},
-		"not committed":      {refused: errors.New("no quorum"), code: worker.CodeUnknown},
-		"rollback has ended": {fails: fail(worker.CodeBlocklisted, "cut off"), code: worker.CodeBlocklisted},
+		"not committed":      {refused: errors.New("no quorum"), code: fault.CodeUnknown},
+		"rollback has ended": {fails: fail(fault.CodeBlocklisted, "cut off"), code: fault.CodeBlocklisted},
 	} {
 		s := newStage(t)
 		s.krbd = true
 		s.plan.Volume.Spec.Mapper = "krbd"
 		s.goErr, s.failAt["roll back"] = c.refused, c.fails
 		if s.plan.Rollback = c.requested; !c.requested {
-			s.failAt["map"] = fail(worker.CodeRollback, "first")
+			s.failAt["map"] = fail(fault.CodeRollback, "first")
 		}
 		s.before["roll back"] = func() {
 			if rec, err := release.Load(s.plan.Run, "one"); err != nil || rec.Storage.Kind != release.KindLoop || rec.Storage.Address != "10.0.0.1:0/6" {

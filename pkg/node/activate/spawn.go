@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/krbd"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -92,7 +93,7 @@ func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, 
 	select {
 	case a = <-answered:
 	case <-ctx.Done():
-		a.err = fail(worker.CodeUnknown, "timed out waiting for the mapper: %s", plan.Volume.Hangs())
+		a.err = fail(fault.CodeUnknown, "timed out waiting for the mapper: %s", plan.Volume.Hangs())
 	}
 	if a.err == nil && a.mapped.Failure != nil {
 		a.err = a.mapped.Failure
@@ -107,7 +108,7 @@ func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, 
 		a.err = err
 	}
 	if errors.Is(a.err, io.EOF) {
-		a.err = fail(worker.CodeUnknown, "the mapper exited without a response: see %s", filepath.Join(plan.Volume.RunDir, "mapper.log"))
+		a.err = fail(fault.CodeUnknown, "the mapper exited without a response: see %s", filepath.Join(plan.Volume.RunDir, "mapper.log"))
 	}
 	if a.err != nil {
 		// Nothing uses it yet. A killed mapper leaves its mount; a missing mapper is not an error.

@@ -7,6 +7,9 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -20,7 +23,7 @@ func (r *run) begin() error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if r.plan.Restart {
-			return fail(worker.CodeUnknown, "%s can't be restarted in place: it was not started on this node", r.plan.Service)
+			return fail(fault.CodeUnknown, "%s can't be restarted in place: it was not started on this node", r.plan.Service)
 		}
 	case err != nil:
 		return err
@@ -51,13 +54,13 @@ func mayFollow(plan worker.Plan, before release.Record, facts release.Facts) err
 	canRestart := !facts.InitAlive && facts.Mounted && facts.MapperAlive
 	switch {
 	case plan.Restart && awaitsExternalMount:
-		return fail(worker.CodeBusy, "the volume of %s is mapped, but %s is not mounted at %s: mount the volume before the container starts",
+		return fail(fault.CodeBusy, "the volume of %s is mapped, but %s is not mounted at %s: mount the volume before the container starts",
 			plan.Service, before.Storage.Device, before.Storage.Mount)
 	case plan.Restart && !canRestart:
-		return fail(worker.CodeBusy, "%s can't be restarted in place: container runs %v, mounted %v, mapped %v",
+		return fail(fault.CodeBusy, "%s can't be restarted in place: container runs %v, mounted %v, mapped %v",
 			plan.Service, facts.InitAlive, facts.Mounted, facts.MapperAlive)
 	case !plan.Restart && !facts.Gone():
-		return fail(worker.CodeBusy, "an earlier attempt of %s (epoch %d, attempt %d) was not cleaned up: container runs %v, mounted %v, mapped %v",
+		return fail(fault.CodeBusy, "an earlier attempt of %s (epoch %d, attempt %d) was not cleaned up: container runs %v, mounted %v, mapped %v",
 			plan.Service, before.Epoch, before.Run, facts.InitAlive, facts.Mounted, facts.MapperAlive)
 	}
 	return nil
@@ -74,7 +77,7 @@ func (r *run) newRecord(before release.Record) release.Record {
 			Pool: p.Volume.Spec.Pool, Namespace: p.Volume.Spec.Namespace, Image: p.Volume.Spec.Image,
 		},
 		Network: release.Network{
-			Links: worker.HostLinks(p.Container.Link), Bridge: p.Container.Network.Bridge, MAC: p.Container.Network.MAC,
+			Links: containerspec.HostLinks(p.Container.Link), Bridge: p.Container.Network.Bridge, MAC: p.Container.Network.MAC,
 			VLAN: p.Container.Network.VLAN, Addresses: p.Container.Network.Addresses,
 		},
 	}
@@ -186,12 +189,12 @@ func (r *run) mapWithRetries(ctx context.Context) (worker.Mapped, error) {
 	began := clock.Now(ctx)
 	for {
 		mapped, err := r.mapRolledBack(ctx)
-		failure := worker.WithCode(err, worker.CodeCephAway)
+		failure := fault.WithCode(err, fault.CodeCephAway)
 		if failure == nil || clock.Since(ctx, began) >= r.plan.CephPatience {
 			return mapped, err
 		}
 		timeout := &r.plan.Volume.Ceph.Timeout
-		*timeout = min(2*max(*timeout, worker.CephTimeout), maxCephTimeout)
+		*timeout = min(2*max(*timeout, storage.CephTimeout), maxCephTimeout)
 		if err := clock.Pause(ctx, cephRetryEvery); err != nil {
 			return mapped, failure
 		}
@@ -264,15 +267,15 @@ func (r *run) container(ctx context.Context) error {
 	}
 	if r.plan.Restart { // another process mounted it, maybe long ago
 		if err := r.Disk.Carries(ctx, r.plan.Run, r.record); err != nil {
-			return fail(worker.CodeFileSystem, "the container of %s would not run on its own volume: %v", r.plan.Service, err)
+			return fail(fault.CodeFileSystem, "the container of %s would not run on its own volume: %v", r.plan.Service, err)
 		}
 	}
 	r.grow(ctx)
 	init, signal, err := r.Container.Start(ctx, r.plan)
 	if err != nil {
-		failure := worker.WithCode(err, worker.CodeContainerStart)
+		failure := fault.WithCode(err, fault.CodeContainerStart)
 		if failure != nil && r.Disk.Full(ctx, r.plan.Volume.Mount) {
-			return fail(worker.CodeVolumeFull, "the volume is full: `keepone volume grow %s --size +10G`, or free space; %s", r.plan.Service, failure.Message)
+			return fail(fault.CodeVolumeFull, "the volume is full: `keepone volume grow %s --size +10G`, or free space; %s", r.plan.Service, failure.Message)
 		}
 		return err
 	}

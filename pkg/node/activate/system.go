@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
@@ -116,7 +117,7 @@ func (KernelDisk) Carries(ctx context.Context, run string, rec release.Record) e
 func InitOf(pid int) (release.Process, error) {
 	init, err := release.ProcessOf(pid)
 	if err != nil {
-		return init, fail(worker.CodeContainerStart, "the container's init exited immediately: %v", err)
+		return init, fail(fault.CodeContainerStart, "the container's init exited immediately: %v", err)
 	}
 	return init, nil
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -26,7 +27,7 @@ const (
 )
 
 // errVolumeHasSpace interrupts a start on a volume that was full, so that the container restarts in place.
-var errVolumeHasSpace = &worker.Failure{Code: worker.CodeVolumeFull, Message: core.VolumeHasSpaceAgain}
+var errVolumeHasSpace = &fault.Failure{Code: fault.CodeVolumeFull, Message: core.VolumeHasSpaceAgain}
 
 // Booting returns the services whose container runs but has not passed a probe since it started.
 func (a *Agent) Booting() (all []core.ServiceName) {
@@ -114,7 +115,7 @@ func (r *runner) wanted(state core.State, grant core.Grant) bool {
 }
 
 // abandonStart takes down an activation that is no longer wanted. It does not count as a failure.
-func (r *runner) abandonStart(ctx context.Context, state core.State, grant core.Grant, why *worker.Failure) time.Duration {
+func (r *runner) abandonStart(ctx context.Context, state core.State, grant core.Grant, why *fault.Failure) time.Duration {
 	if d, now := dutyOf(r.cfg.Replica.State(), r.cfg.Self, r.cfg.BootID, r.name); d != dutyRun || now.Epoch != grant.Epoch || now.Run != grant.Run {
 		r.log.Info("start canceled: the service is no longer assigned to this node", "epoch", grant.Epoch, "err", why.Message)
 		return 0 // the next step takes down what was started
@@ -158,7 +159,7 @@ func (r *runner) cancelWhenUnwanted(ctx context.Context, cancel context.CancelFu
 
 // reportFailedRestart reports that a restart in place failed. The volume stays mapped for the next
 // run.
-func (r *runner) reportFailedRestart(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
+func (r *runner) reportFailedRestart(ctx context.Context, state core.State, grant core.Grant, failure *fault.Failure) time.Duration {
 	r.log.Error("restart failed", "epoch", grant.Epoch, "run", grant.Run, "err", failure.Message)
 	here, err := r.cfg.Node.Inspect(r.name)
 	if err != nil {
@@ -177,9 +178,9 @@ func (r *runner) reportFailedRestart(ctx context.Context, state core.State, gran
 
 // startContainer runs the helper until the container's init runs. contested is true if an old holder's kernel
 // responds for the service's addresses too.
-func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan worker.Plan, spec core.ServiceSpec) (times phaseTimes, contested bool, failure *worker.Failure) {
-	failed := func(code worker.Code, format string, args ...any) (phaseTimes, bool, *worker.Failure) {
-		return times, false, &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
+func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan worker.Plan, spec core.ServiceSpec) (times phaseTimes, contested bool, failure *fault.Failure) {
+	failed := func(code fault.Code, format string, args ...any) (phaseTimes, bool, *fault.Failure) {
+		return times, false, &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 	}
 	last := clock.Now(ctx) // the storage phase includes the wait for the lease
 	ctx, cancel := clock.WithCancel(ctx)
@@ -189,11 +190,11 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 		answered()
 	}()
 	if !r.awaitLease(ctx, plan) {
-		return failed(worker.CodeLease, "no lease from the leader within 20 s: heartbeats or their acknowledgements (UDP) are lost; run `keepone doctor`")
+		return failed(fault.CodeLease, "no lease from the leader within 20 s: heartbeats or their acknowledgements (UDP) are lost; run `keepone doctor`")
 	}
 	helper, err := r.cfg.Starter.Start(ctx, plan)
 	if err != nil {
-		return failed(worker.CodeUnknown, "%v", err)
+		return failed(fault.CodeUnknown, "%v", err)
 	}
 	defer helper.Kill() // does nothing if it has exited
 	var step worker.Step
@@ -202,14 +203,14 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 		p, open, err := clock.Receive(ctx, helper.Progress())
 		switch {
 		case err != nil:
-			return failed(worker.CodeUnknown, "did not start within its start limit of %s: %s", spec.StartLimit, unfinishedStep(plan, step))
+			return failed(fault.CodeUnknown, "did not start within its start limit of %s: %s", spec.StartLimit, unfinishedStep(plan, step))
 		case !open:
 			if here, err := r.cfg.Node.Inspect(r.name); err == nil {
 				if failure := stopFailure(here, plan); failure != nil { // a stop on this node kills the helper
 					return times, false, failure
 				}
 			}
-			return failed(worker.CodeUnknown, "the activation process exited without a result; see the journal of keeponed")
+			return failed(fault.CodeUnknown, "the activation process exited without a result; see the journal of keeponed")
 		}
 		r.log.Debug("step", "step", string(p.Step), "took", p.Took)
 		step = p.Step
@@ -223,7 +224,7 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 			}
 			contested = bearer.OldHolder
 			if err := helper.Go(); err != nil {
-				return failed(worker.CodeUnknown, "%v", err)
+				return failed(fault.CodeUnknown, "%v", err)
 			}
 		case worker.StepRollback:
 			r.setActivity("rolling back the volume")
@@ -232,7 +233,7 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 				err = helper.Go()
 			}
 			if err != nil {
-				return failed(worker.CodeUnknown, "%v", err)
+				return failed(fault.CodeUnknown, "%v", err)
 			}
 			limit.Extend(ctx, worker.RollbackStall+plan.Limit)
 		case worker.StepRollingBack:
@@ -264,17 +265,17 @@ func (r *runner) noteRollback(ctx context.Context, plan worker.Plan) {
 }
 
 // stopFailure returns the failure for a start that was stopped on this node, nil if it was not.
-func stopFailure(here LocalService, plan worker.Plan) *worker.Failure {
+func stopFailure(here LocalService, plan worker.Plan) *fault.Failure {
 	rec := here.Record
 	isThisStart := rec != nil && rec.Epoch == plan.Epoch && rec.Run == plan.Attempt
 	switch {
 	case !isThisStart || !here.Stopped:
 		return nil
 	case here.StoppedByGuard:
-		return &worker.Failure{Code: worker.CodeLease, Message: "its lease expired during the start, and the guard stopped it"}
+		return &fault.Failure{Code: fault.CodeLease, Message: "its lease expired during the start, and the guard stopped it"}
 	}
 	why := cmp.Or(rec.Marks.Reason, "another program on this node stopped it") // the mark is written after the kill
-	return &worker.Failure{Code: worker.CodeTombstone, Message: "the start was interrupted: " + why}
+	return &fault.Failure{Code: fault.CodeTombstone, Message: "the start was interrupted: " + why}
 }
 
 // unfinishedStep names the step that did not finish, and what to do. The helper's own report may come too late:
@@ -305,16 +306,16 @@ func (r *runner) awaitLease(ctx context.Context, plan worker.Plan) bool {
 
 // approveMount lets the helper mount the volume. Before that the storage client must be committed with the grant
 // (I6), and no other host may respond for the service's addresses.
-func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address string, duplicate <-chan AddressOwner) (AddressOwner, *worker.Failure) {
+func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address string, duplicate <-chan AddressOwner) (AddressOwner, *fault.Failure) {
 	if err := r.commitClient(ctx, plan, address); err != nil {
-		return AddressOwner{}, &worker.Failure{Code: worker.CodeUnknown, Message: err.Error()}
+		return AddressOwner{}, &fault.Failure{Code: fault.CodeUnknown, Message: err.Error()}
 	}
 	bearer, _, err := clock.Receive(ctx, duplicate)
 	switch {
 	case bearer.Other != "":
-		return bearer, &worker.Failure{Code: worker.CodeAddressInUse, Message: bearer.Other}
+		return bearer, &fault.Failure{Code: fault.CodeAddressInUse, Message: bearer.Other}
 	case err != nil || ctx.Err() != nil:
-		return bearer, &worker.Failure{Code: worker.CodeUnknown, Message: "the check for duplicate addresses timed out"}
+		return bearer, &fault.Failure{Code: fault.CodeUnknown, Message: "the check for duplicate addresses timed out"}
 	}
 	return bearer, nil
 }
@@ -355,7 +356,7 @@ func (r *runner) withCurrentProbes(spec core.ServiceSpec) core.ServiceSpec {
 }
 
 // awaitHealthy probes the service until it is healthy.
-func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan worker.Plan, times *phaseTimes) *worker.Failure {
+func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan worker.Plan, times *phaseTimes) *fault.Failure {
 	began := clock.Now(ctx)
 	var last error
 	var volume fullVolume
@@ -388,7 +389,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 			if r.rebooting(ctx, here) {
 				continue
 			}
-			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the container exited before it responded"}
+			return &fault.Failure{Code: fault.CodeContainerStart, Message: "the container exited before it responded"}
 		}
 		if r.volumeHasSpaceAgain(ctx, &volume) {
 			return errVolumeHasSpace
@@ -396,7 +397,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 		// With Pacemaker the volume stays mapped between runs. A container can't start on a volume
 		// whose storage client was cut off.
 		if here.VolumeError != "" {
-			return &worker.Failure{Code: worker.CodeContainerStart, Message: "its volume fails: " + here.VolumeError}
+			return &fault.Failure{Code: fault.CodeContainerStart, Message: "its volume fails: " + here.VolumeError}
 		}
 	}
 }

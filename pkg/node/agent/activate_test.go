@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -145,7 +147,7 @@ func TestFailedActivation(t *testing.T) {
 	}{
 		{"fails", []worker.Progress{
 			{Step: worker.StepLease},
-			{Step: worker.StepFailed, Failure: &worker.Failure{Code: worker.CodeImageEmpty, Message: "image has size 0"}},
+			{Step: worker.StepFailed, Failure: &fault.Failure{Code: fault.CodeImageEmpty, Message: "image has size 0"}},
 		}, release.Result{}, "vacated 5: image has size 0"},
 		{"ends without a result", []worker.Progress{{Step: worker.StepLease}}, release.Result{}, "vacated 5: the activation process exited without a result; see the journal of keeponed"},
 		{"names no client", []worker.Progress{
@@ -243,7 +245,7 @@ func TestNeverAnswersWithoutVolume(t *testing.T) {
 }
 
 func TestAHangingLUNIsNoFaultOfCeph(t *testing.T) {
-	plan := worker.Plan{Volume: worker.Volume{Spec: core.VolumeSpec{LUN: core.LUNPrefix + "6001"}}}
+	plan := worker.Plan{Volume: storage.Volume{Spec: core.VolumeSpec{LUN: core.LUNPrefix + "6001"}}}
 	for _, last := range []worker.Step{worker.StepLease, worker.StepRollingBack} {
 		if text := unfinishedStep(plan, last); !strings.Contains(text, "multipath -ll") || strings.Contains(strings.ToLower(text), "ceph") {
 			t.Errorf("after %s: %s", last, text)

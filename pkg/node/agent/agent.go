@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -151,7 +152,7 @@ type Paths struct {
 	Run     string // /run/keepone
 	Volumes string
 	Cgroups string
-	Ceph    worker.Ceph
+	Ceph    storage.Ceph
 }
 
 // Agent manages the services of this node, with one runner for each.

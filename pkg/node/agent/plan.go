@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/sshgate"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -155,7 +156,7 @@ func (r *runner) plan(s core.State, g core.Grant) (worker.Plan, bool) {
 	cgroup := filepath.Join(p.Cgroups, string(r.name))
 	return worker.Plan{
 		Run: p.Run, Service: r.name, Epoch: g.Epoch, BootID: g.BootID, Attempt: g.Run,
-		Volume: worker.Volume{
+		Volume: storage.Volume{
 			Ceph: p.Ceph, Spec: spec.Volume,
 			Mount: filepath.Join(p.Volumes, string(r.name)), RunDir: release.Dir(p.Run, r.name),
 		},

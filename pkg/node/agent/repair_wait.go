@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // This file reports what the leader needs for a core.RepairWait.
@@ -58,13 +58,13 @@ func (r *runner) reportFailure(ctx context.Context, grant core.Grant, spec core.
 }
 
 // keepsContainer reports whether the container keeps running after a failed start, so that the leader can wait for a repair.
-func (r *runner) keepsContainer(failure *worker.Failure) bool {
+func (r *runner) keepsContainer(failure *fault.Failure) bool {
 	state := r.cfg.Replica.State()
 	return failure.Code == codeNoResponse && state.MayAwaitRepair(r.name)
 }
 
 // reportStartTimeout reports a start that has timed out, and leaves its container running.
-func (r *runner) reportStartTimeout(ctx context.Context, grant core.Grant, spec core.ServiceSpec, failure *worker.Failure) time.Duration {
+func (r *runner) reportStartTimeout(ctx context.Context, grant core.Grant, spec core.ServiceSpec, failure *fault.Failure) time.Duration {
 	r.log.Error("the start has timed out", "epoch", grant.Epoch, "run", grant.Run, "err", failure.Message)
 	r.cfg.StartFailed()
 	r.reportFailure(ctx, grant, spec, failure.Message, true)

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -407,14 +407,14 @@ func (r *runner) wasStoppedByGuard(grant core.Grant) bool {
 }
 
 // stopAfter takes down what a failed start left, and reports the failure.
-func (r *runner) stopAfter(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
+func (r *runner) stopAfter(ctx context.Context, state core.State, grant core.Grant, failure *fault.Failure) time.Duration {
 	r.log.Error("activation failed", "epoch", grant.Epoch, "code", string(failure.Code), "err", failure.Message)
-	if failure.Code == worker.CodeLease && state.Level >= core.LevelPatience && r.wasStoppedByGuard(grant) {
-		failure = &worker.Failure{Code: failure.Code, Message: leaseEnded} // which causes no back-off
+	if failure.Code == fault.CodeLease && state.Level >= core.LevelPatience && r.wasStoppedByGuard(grant) {
+		failure = &fault.Failure{Code: failure.Code, Message: leaseEnded} // which causes no back-off
 	}
 	r.failedStart = failedStart{grant.Epoch, failure.Message}
 	r.cfg.StartFailed()
-	if failure.Code == worker.CodeEpochAhead && state.Spec.Manager == core.ManagerPacemaker {
+	if failure.Code == fault.CodeEpochAhead && state.Spec.Manager == core.ManagerPacemaker {
 		_ = clock.Pause(ctx, epochReported)
 	}
 	here, err := r.cfg.Node.Inspect(r.name)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -137,7 +138,7 @@ func TestPromotion(t *testing.T) {
 func TestPromotionFails(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		b := newManagedTestNode(t, core.Grant{Node: self, BootID: bootID, Epoch: 5, Phase: core.PhaseStarting, Run: 1, Stage: core.StagePromoted, Staged: true})
-		b.progress = []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &worker.Failure{Message: "image has size 0"}}}
+		b.progress = []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &fault.Failure{Message: "image has size 0"}}}
 		wantSaid(t, b.run(time.Second), "start 5/1", "stop 5/1", "vacated 5: image has size 0")
 	})
 }
@@ -163,8 +164,8 @@ func TestStartContainer(t *testing.T) {
 // is retried without an order.
 func TestStartContainerFails(t *testing.T) {
 	for name, script := range map[string][]worker.Progress{
-		"not mounted":      {{Step: worker.StepFailed, Failure: &worker.Failure{Code: worker.CodeBusy, Message: "not mounted"}}},
-		"after its record": {{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &worker.Failure{Message: "not mounted"}}},
+		"not mounted":      {{Step: worker.StepFailed, Failure: &fault.Failure{Code: fault.CodeBusy, Message: "not mounted"}}},
+		"after its record": {{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &fault.Failure{Message: "not mounted"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // adoptedStart is a run that an earlier daemon has started, and that has not passed a probe yet.
@@ -18,11 +18,11 @@ type adoptedStart struct {
 }
 
 // codeNoResponse marks a start whose container runs, but has not passed its probes in time. No helper reports it.
-const codeNoResponse worker.Code = "no-response"
+const codeNoResponse fault.Code = "no-response"
 
-func startLimitFailure(spec core.ServiceSpec, lastProbe error) *worker.Failure {
+func startLimitFailure(spec core.ServiceSpec, lastProbe error) *fault.Failure {
 	message := fmt.Sprintf("does not respond within its start limit of %s: %v", spec.StartLimit, lastProbe)
-	return &worker.Failure{Code: codeNoResponse, Message: message}
+	return &fault.Failure{Code: codeNoResponse, Message: message}
 }
 
 // isAdoptedStartLate reports whether an adopted run has failed its probes for a whole start timeout under
@@ -39,7 +39,7 @@ func (r *runner) isAdoptedStartLate(ctx context.Context, grant core.Grant, spec 
 }
 
 // failAdoptedStart does what the earlier daemon would have done at the start timeout.
-func (r *runner) failAdoptedStart(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
+func (r *runner) failAdoptedStart(ctx context.Context, state core.State, grant core.Grant, failure *fault.Failure) time.Duration {
 	if grant.Staged {
 		return r.reportFailedRestart(ctx, state, grant, failure)
 	}

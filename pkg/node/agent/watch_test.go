@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -40,8 +41,8 @@ func TestInitEnds(t *testing.T) {
 // TestRestartFails: the volume stays, and nothing is retried without the leader's order.
 func TestRestartFails(t *testing.T) {
 	for name, script := range map[string][]worker.Progress{
-		"before its record": {{Step: worker.StepFailed, Failure: &worker.Failure{Message: "no lease"}}},
-		"after its record":  {{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &worker.Failure{Message: "no lease"}}},
+		"before its record": {{Step: worker.StepFailed, Failure: &fault.Failure{Message: "no lease"}}},
+		"after its record":  {{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &fault.Failure{Message: "no lease"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

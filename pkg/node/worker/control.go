@@ -3,6 +3,8 @@ package worker
 import (
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -11,28 +13,28 @@ import (
 // Exactly one of the pointers is set.
 type Request struct {
 	ID      uint64
-	Limit   time.Duration // timeout of the helper
-	Inspect *Inspect      `json:",omitempty"`
-	Check   *Check        `json:",omitempty"`
-	CutOff  *CutOff       `json:",omitempty"`
-	Costs   *Costs        `json:",omitempty"`
-	OSDs    *OSDs         `json:",omitempty"`
-	Survey  *Survey       `json:",omitempty"`
-	Health  *Health       `json:",omitempty"`
-	NoOut   *NoOut        `json:",omitempty"`
+	Limit   time.Duration   // timeout of the helper
+	Inspect *Inspect        `json:",omitempty"`
+	Check   *Check          `json:",omitempty"`
+	CutOff  *storage.CutOff `json:",omitempty"`
+	Costs   *storage.Costs  `json:",omitempty"`
+	OSDs    *storage.OSDs   `json:",omitempty"`
+	Survey  *storage.Survey `json:",omitempty"`
+	Health  *storage.Health `json:",omitempty"`
+	NoOut   *storage.NoOut  `json:",omitempty"`
 }
 
 // Response is the response to the Request with the same ID.
 type Response struct {
 	ID      uint64
-	Failure *Failure     `json:",omitempty"`
-	Image   *Image       `json:",omitempty"`
-	Checked *Checked     `json:",omitempty"`
-	CutOff  *CutOffDid   `json:",omitempty"`
-	Cost    *Cost        `json:",omitempty"`
-	Up      *Up          `json:",omitempty"`
-	Survey  *ceph.Survey `json:",omitempty"`
-	Health  *ceph.Health `json:",omitempty"`
+	Failure *fault.Failure     `json:",omitempty"`
+	Image   *storage.Image     `json:",omitempty"`
+	Checked *storage.Checked   `json:",omitempty"`
+	CutOff  *storage.CutOffDid `json:",omitempty"`
+	Cost    *storage.Cost      `json:",omitempty"`
+	Up      *storage.Up        `json:",omitempty"`
+	Survey  *ceph.Survey       `json:",omitempty"`
+	Health  *ceph.Health       `json:",omitempty"`
 }
 
 // Inspect opens an image read-only and reports its state.

@@ -7,13 +7,15 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+
+	"github.com/keepone-ha/keepone/internal/base/storage"
 )
 
 // Control runs `helper blocklist` as one process, which is restarted when it exits or does not respond in time, and
 // when the node has switched to another Ceph user. It is safe for concurrent use. Each call is bounded by its context.
 type Control struct {
 	helpers Helpers
-	ceph    Ceph
+	ceph    storage.Ceph
 
 	mu      sync.Mutex
 	process *controlProcess
@@ -29,7 +31,7 @@ const maxKilled = 3
 var ErrControl = errors.New("storage process did not respond")
 
 // NewControl returns a control client. Its process starts with the first call.
-func NewControl(h Helpers, c Ceph) *Control {
+func NewControl(h Helpers, c storage.Ceph) *Control {
 	return &Control{helpers: h, ceph: c}
 }
 

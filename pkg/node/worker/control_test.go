@@ -16,6 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -52,7 +54,7 @@ func upgraded() {
 		fmt.Println(err)
 		return
 	}
-	c := NewControl(Helpers{Binary: Self, Log: os.Stderr}, Ceph{})
+	c := NewControl(Helpers{Binary: Self, Log: os.Stderr}, storage.Ceph{})
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -91,7 +93,7 @@ func fakeControl() {
 		if json.Unmarshal(lines.Bytes(), &r) != nil {
 			return
 		}
-		answer := Response{ID: r.ID, Image: &Image{Size: uint64(os.Getpid())}}
+		answer := Response{ID: r.ID, Image: &storage.Image{Size: uint64(os.Getpid())}}
 		switch r.Inspect.Volume.Image {
 		case "hangs":
 			continue
@@ -106,7 +108,7 @@ func fakeControl() {
 			fmt.Println("what?")
 			continue
 		case "fails":
-			answer = Response{ID: r.ID, Failure: &Failure{Code: CodeImageMissing, Message: "no such image"}}
+			answer = Response{ID: r.ID, Failure: &fault.Failure{Code: fault.CodeImageMissing, Message: "no such image"}}
 		}
 		out.Lock()
 		_ = json.NewEncoder(os.Stdout).Encode(answer)
@@ -122,7 +124,7 @@ func asks(image string) Request {
 }
 
 func TestControl(t *testing.T) {
-	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, Ceph{})
+	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, storage.Ceph{})
 	defer c.Close()
 	ask := func(image string, bound time.Duration) (Response, error) {
 		ctx, cancel := context.WithTimeout(t.Context(), bound)
@@ -134,8 +136,8 @@ func TestControl(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var failure *Failure
-	if _, err := ask("fails", long); !errors.As(err, &failure) || failure.Code != CodeImageMissing || errors.Is(err, ErrControl) {
+	var failure *fault.Failure
+	if _, err := ask("fails", long); !errors.As(err, &failure) || failure.Code != fault.CodeImageMissing || errors.Is(err, ErrControl) {
 		t.Errorf("a failure came as %v", err)
 	}
 	if again, err := ask("fine", long); err != nil || again.Image.Size != first.Image.Size {
@@ -163,7 +165,7 @@ func TestControl(t *testing.T) {
 // TestControlAddsToNothingThatHangs: while killed helpers have not ended, timeouts do not start new
 // ones without limit.
 func TestControlAddsToNothingThatHangs(t *testing.T) {
-	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, Ceph{})
+	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, storage.Ceph{})
 	defer c.Close()
 	ask := func(image string, bound time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), bound)
@@ -187,7 +189,7 @@ func TestControlAddsToNothingThatHangs(t *testing.T) {
 }
 
 func TestControlTakesManyAtOnce(t *testing.T) {
-	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, Ceph{})
+	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, storage.Ceph{})
 	defer c.Close()
 	var work sync.WaitGroup
 	for range 32 {
@@ -203,7 +205,7 @@ func TestControlTakesManyAtOnce(t *testing.T) {
 }
 
 func TestNoHelper(t *testing.T) {
-	c := NewControl(Helpers{Binary: "/nonexistent"}, Ceph{})
+	c := NewControl(Helpers{Binary: "/nonexistent"}, storage.Ceph{})
 	if _, err := c.Do(t.Context(), asks("fine")); err == nil {
 		t.Error("no helper, no error")
 	}

@@ -1,13 +1,5 @@
 package worker
 
-import "github.com/keepone-ha/keepone/internal/base/storage"
-
-// CephUser is the user with which a daemon's helpers connect to Ceph.
-type CephUser = storage.CephUser
-
-// NewCephUser returns the user with this name, which has no "client.".
-func NewCephUser(name, keyring string) *CephUser { return storage.NewCephUser(name, keyring) }
-
 // retireAfter stops a helper once its Ceph user has been replaced, because its connection would fail after the user
 // is deleted. It returns when the helper has exited at the latest.
 func (c *Control) retireAfter(replaced <-chan struct{}, p *controlProcess) {

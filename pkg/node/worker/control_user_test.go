@@ -8,14 +8,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keepone-ha/keepone/internal/base/storage"
 )
 
 func TestJobsGetTheCurrentCephUser(t *testing.T) {
-	user := NewCephUser("old", "/old")
-	kept := Volume{Ceph: Ceph{Conf: "/conf"}.Following(user)}
+	user := storage.NewCephUser("old", "/old")
+	kept := storage.Volume{Ceph: storage.Ceph{Conf: "/conf"}.Following(user)}
 	fixed := kept.Ceph.Current()
 	user.Replace("new", "/new")
-	text, err := json.Marshal([]Ceph{kept.Ceph, fixed})
+	text, err := json.Marshal([]storage.Ceph{kept.Ceph, fixed})
 	if want := `[{"Conf":"/conf","Keyring":"/new","User":"new"},{"Conf":"/conf","Keyring":"/old","User":"old"}]`; err != nil || string(text) != want {
 		t.Errorf("%s, %v", text, err)
 	}
@@ -24,8 +26,8 @@ func TestJobsGetTheCurrentCephUser(t *testing.T) {
 func TestControlFollowsTheCephUser(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	user := NewCephUser("old", "/old")
-	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, Ceph{}.Following(user))
+	user := storage.NewCephUser("old", "/old")
+	c := NewControl(Helpers{Binary: os.Args[0], Log: os.Stderr}, storage.Ceph{}.Following(user))
 	defer c.Close()
 
 	// A call is in progress when the user is replaced.

@@ -3,6 +3,8 @@ package worker
 import (
 	"context"
 	"errors"
+
+	"github.com/keepone-ha/keepone/internal/base/fault"
 )
 
 // ErrInterrupted is returned when the context of a wait is done before the job has finished. The helper
@@ -19,7 +21,7 @@ type Job[Line any] struct{ *Process[Line] }
 // Outcome is what one line says about the job. The zero value means that the job is still in progress.
 type Outcome struct {
 	Done    bool
-	Failure *Failure // takes precedence over Done
+	Failure *fault.Failure // takes precedence over Done
 }
 
 func (o Outcome) isFinal() bool { return o.Done || o.Failure != nil }

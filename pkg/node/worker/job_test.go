@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/keepone-ha/keepone/internal/base/fault"
 )
 
 type scriptLine struct {
@@ -33,9 +35,9 @@ func runScript() {
 		case "done":
 			line.Outcome.Done = true
 		case "fail":
-			line.Outcome.Failure = &Failure{Code: CodeBusy, Message: "locked"}
+			line.Outcome.Failure = &fault.Failure{Code: fault.CodeBusy, Message: "locked"}
 		case "done and fail":
-			line.Outcome = Outcome{Done: true, Failure: &Failure{Code: CodeBusy, Message: "locked"}}
+			line.Outcome = Outcome{Done: true, Failure: &fault.Failure{Code: fault.CodeBusy, Message: "locked"}}
 		case "garbage":
 			fmt.Println("not JSON")
 			continue
@@ -72,7 +74,7 @@ func resultName(err error) string {
 	switch {
 	case err == nil:
 		return "success"
-	case HasCode(err, CodeBusy):
+	case fault.HasCode(err, fault.CodeBusy):
 		return "failure"
 	case errors.Is(err, ErrControl):
 		return "unknown"
@@ -130,7 +132,7 @@ func TestJobWithSeveralResults(t *testing.T) {
 	if err := job.Send("again"); err != nil {
 		t.Fatal(err)
 	}
-	if line, err := job.Next(t.Context(), outcomeOf); line.Command != "fail" || !HasCode(err, CodeBusy) {
+	if line, err := job.Next(t.Context(), outcomeOf); line.Command != "fail" || !fault.HasCode(err, fault.CodeBusy) {
 		t.Fatalf("got %+v, %v; want the failed line with its Failure", line, err)
 	}
 	job.CloseInput()

@@ -11,7 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -31,7 +32,7 @@ type Plan struct {
 	Epoch     core.Epoch
 	BootID    core.BootID
 	Attempt   int // run number within the grant; rises with each restart in place
-	Volume    Volume
+	Volume    storage.Volume
 	Takeover  Takeover
 	Container Container
 	Cgroup    string        // absolute path of the cgroup for the container and this helper
@@ -51,14 +52,14 @@ type Plan struct {
 // Mapped is the mapper's only line of output: when its device is ready, or after a failure. It reads its Plan as
 // one line from standard input. If that is closed before the response, the mapper exits.
 type Mapped struct {
-	PID        int      `json:",omitempty"` // 0 if no process stays (krbd)
-	Address    string   `json:",omitempty"` // storage client address IP:0/NONCE
-	File       string   `json:",omitempty"` // librbd: the image as a file, for a loop device
-	Device     string   `json:",omitempty"` // krbd: the block device to use
-	Image      string   `json:",omitempty"` // krbd: the image's own device, if a cache lies over it
-	NoCache    string   `json:",omitempty"` // why the configured cache is not used
-	Connection uint32   `json:",omitempty"` // librbd: FUSE connection number
-	Failure    *Failure `json:",omitempty"`
+	PID        int            `json:",omitempty"` // 0 if no process stays (krbd)
+	Address    string         `json:",omitempty"` // storage client address IP:0/NONCE
+	File       string         `json:",omitempty"` // librbd: the image as a file, for a loop device
+	Device     string         `json:",omitempty"` // krbd: the block device to use
+	Image      string         `json:",omitempty"` // krbd: the image's own device, if a cache lies over it
+	NoCache    string         `json:",omitempty"` // why the configured cache is not used
+	Connection uint32         `json:",omitempty"` // librbd: FUSE connection number
+	Failure    *fault.Failure `json:",omitempty"`
 }
 
 // Container describes how to start the container. Its files are on the volume: <mount>/config, <mount>/rootfs.
@@ -88,12 +89,12 @@ const (
 // Progress is one line of the helper's standard output.
 type Progress struct {
 	Step       Step
-	Took       time.Duration // since the last step
-	Address    string        `json:",omitempty"` // storage client address IP:0/NONCE, at StepMapped
-	Device     string        `json:",omitempty"` // block device, at StepMapped
-	InitPID    int           `json:",omitempty"` // in the node's PID namespace, at StepStarted
-	HaltSignal int           `json:",omitempty"` // the signal that shuts down that init, at StepStarted
-	Failure    *Failure      `json:",omitempty"`
+	Took       time.Duration  // since the last step
+	Address    string         `json:",omitempty"` // storage client address IP:0/NONCE, at StepMapped
+	Device     string         `json:",omitempty"` // block device, at StepMapped
+	InitPID    int            `json:",omitempty"` // in the node's PID namespace, at StepStarted
+	HaltSignal int            `json:",omitempty"` // the signal that shuts down that init, at StepStarted
+	Failure    *fault.Failure `json:",omitempty"`
 }
 
 // Go lets the helper continue after StepMapped: the client's address is committed with the grant
@@ -120,7 +121,7 @@ func (h Helpers) Start(ctx context.Context, plan Plan) (*Activation, error) {
 // begin starts the helper and sends the plan when the helper is in the right cgroup.
 func (h Helpers) begin(ctx context.Context, cmd *exec.Cmd, plan Plan, started func()) (*Activation, error) {
 	p, err := spawn(ctx, h, cmd, func(err error) Progress {
-		return Progress{Step: StepFailed, Failure: &Failure{Code: CodeUnknown, Message: "the activation process wrote an invalid progress report: " + err.Error()}}
+		return Progress{Step: StepFailed, Failure: &fault.Failure{Code: fault.CodeUnknown, Message: "the activation process wrote an invalid progress report: " + err.Error()}}
 	}, started)
 	if err != nil {
 		return nil, fmt.Errorf("start activation process: %w", err)
@@ -154,12 +155,6 @@ func (a *Activation) Go() error {
 	return nil
 }
 
-// MaxLinks is the maximum number of network links of a container.
-const MaxLinks = containerspec.MaxLinks
-
-// HostLinks returns the names of the host's ends of a container's links, given the name of the first.
-func HostLinks(first string) []string { return containerspec.HostLinks(first) }
-
 // StepRollingBack is repeated after StepRollback while the rollback makes progress.
 const StepRollingBack Step = "rolling-back"
 
@@ -173,9 +168,9 @@ const RollbackReportEvery = time.Second
 // RollbackProgress is one line of `keeponed helper rollback`. The first line contains the address of the helper's
 // storage client. The helper then waits for one Go line.
 type RollbackProgress struct {
-	Address string   `json:",omitempty"`
-	Percent int      `json:",omitempty"`
-	Note    string   `json:",omitempty"` // what was done instead of the rollback, and why
-	Done    bool     `json:",omitempty"`
-	Failure *Failure `json:",omitempty"`
+	Address string         `json:",omitempty"`
+	Percent int            `json:",omitempty"`
+	Note    string         `json:",omitempty"` // what was done instead of the rollback, and why
+	Done    bool           `json:",omitempty"`
+	Failure *fault.Failure `json:",omitempty"`
 }

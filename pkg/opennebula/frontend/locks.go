@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
@@ -15,7 +17,7 @@ const LocksHelper = "guest-locks"
 
 // LocksJob is the request to that helper, as one line of JSON. The helper responds with one LocksDone.
 type LocksJob struct {
-	Ceph      worker.Ceph
+	Ceph      storage.Ceph
 	Pools     []string `json:",omitempty"` // check the permission to read them
 	Images    []string `json:",omitempty"` // list the owners of their locks
 	Blocklist []string `json:",omitempty"` // addresses of clients
@@ -29,13 +31,13 @@ type LocksJob struct {
 // LocksDone is the response. With a Failure, Owners has those that were found.
 type LocksDone struct {
 	Owners  map[string][]string
-	Failure *worker.Failure `json:",omitempty"`
+	Failure *fault.Failure `json:",omitempty"`
 }
 
 // helperLocks implements Locks with a process for each call, which is killed when ctx is done.
 type helperLocks struct {
 	helpers worker.Helpers
-	ceph    worker.Ceph
+	ceph    storage.Ceph
 }
 
 func (h helperLocks) Owners(ctx context.Context, images []string) (map[string][]string, error) {

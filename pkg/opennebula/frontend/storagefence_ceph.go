@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -30,7 +32,7 @@ const (
 
 // FenceJob is the helper's input, one line of JSON. The helper responds with one FenceDone.
 type FenceJob struct {
-	Ceph     worker.Ceph
+	Ceph     storage.Ceph
 	Deadline time.Time // after which the helper must not change the blocklist
 	Action   FenceAction
 	Pools    []string `json:",omitempty"`
@@ -41,13 +43,13 @@ type FenceJob struct {
 type FenceDone struct {
 	Addresses []netip.Addr                 `json:",omitempty"`
 	Clients   map[string]ceph.ImageClients `json:",omitempty"`
-	Failure   *worker.Failure              `json:",omitempty"`
+	Failure   *fault.Failure               `json:",omitempty"`
 }
 
 // helperFence implements storagefence.Ceph with a process for each call, which is killed when its context is done.
 type helperFence struct {
 	helpers worker.Helpers
-	ceph    worker.Ceph
+	ceph    storage.Ceph
 }
 
 func (h helperFence) Monitors(ctx context.Context) ([]netip.Addr, error) {
@@ -99,8 +101,8 @@ func (h helperFence) run(ctx context.Context, job FenceJob) (FenceDone, error) {
 }
 
 // forLostHost returns the settings for a client that may have to wait for a monitor or an OSD of the lost host.
-func forLostHost(settings worker.Ceph) worker.Ceph {
-	settings.Timeout = 4 * worker.CephTimeout
+func forLostHost(settings storage.Ceph) storage.Ceph {
+	settings.Timeout = 4 * storage.CephTimeout
 	return settings
 }
 

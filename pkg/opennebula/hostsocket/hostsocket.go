@@ -3,15 +3,9 @@
 // or more lines.
 package hostsocket
 
-import (
-	"path/filepath"
-
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
-)
+import "path/filepath"
 
 const (
-	// Inside is the directory of the socket in the container.
-	Inside = containerspec.HostSocketDir
 	// SocketFile is the name of the socket in its directory.
 	SocketFile = "keepone.sock"
 )

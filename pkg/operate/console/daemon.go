@@ -104,9 +104,9 @@ func interrupted(begun bool, id uint64) error {
 	case !begun:
 		return fmt.Errorf("%w: the command was interrupted before the cluster responded. `keepone history` shows whether the request was accepted", ErrUnknown)
 	case id == 0:
-		return fmt.Errorf("the request is %w; Ctrl-C does not cancel it. `keepone history` shows the outcome", ErrInProgress)
+		return fmt.Errorf("the request is %w; Ctrl-C does not cancel it. `keepone history` shows the outcome", op.ErrInProgress)
 	}
-	return fmt.Errorf("request %d is %w; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` the outcome", id, ErrInProgress)
+	return fmt.Errorf("request %d is %w; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` the outcome", id, op.ErrInProgress)
 }
 
 // CallAttended makes a call that is cancelled when this command exits. It prints the progress, and what a command

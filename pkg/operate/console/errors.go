@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
-	"github.com/keepone-ha/keepone/pkg/operate/drill"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
@@ -26,7 +26,6 @@ var (
 	ErrUsage         = errors.New("usage")
 	ErrFailed        = errors.New("failed")
 	ErrRefused       = errors.New("refused")
-	ErrInProgress    = drill.ErrInProgress
 	ErrUnknown       = errors.New("outcome unknown")
 	ErrNoQuorum      = errors.New("no quorum")
 	ErrNoDaemon      = errors.New("keeponed does not respond on this node")
@@ -74,7 +73,7 @@ func ExitCode(err error) int {
 	switch {
 	case err == nil:
 		return ExitDone
-	case errors.Is(err, ErrInProgress), errors.Is(err, ErrUnknown):
+	case errors.Is(err, op.ErrInProgress), errors.Is(err, ErrUnknown):
 		return ExitUnknown
 	case errors.Is(err, ErrNoQuorum), errors.Is(err, ErrNoDaemon), errors.Is(err, api.ErrNoDaemon):
 		return ExitNoQuorum

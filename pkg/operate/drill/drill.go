@@ -22,9 +22,6 @@ const (
 	bootTimeout = 20 * time.Minute
 )
 
-// ErrInProgress is returned if a step did not finish in time. The step continues.
-var ErrInProgress = errors.New("still running")
-
 // Cluster is the cluster in which the drill takes place.
 type Cluster interface {
 	// Snapshot returns what the leader sees.
@@ -58,7 +55,7 @@ func (f Follower) waitFor(ctx context.Context, timeout time.Duration, what strin
 			return nil
 		}
 		if clock.Pause(ctx, pollInterval) != nil {
-			return fmt.Errorf("%s: %w; `keepone status --watch` shows the progress", what, ErrInProgress)
+			return fmt.Errorf("%s: %w; `keepone status --watch` shows the progress", what, op.ErrInProgress)
 		}
 	}
 }

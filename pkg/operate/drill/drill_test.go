@@ -86,7 +86,7 @@ func TestFollow(t *testing.T) {
 func TestFollowEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := Follower{Cluster: &recoveringCluster{began: time.Now(), after: time.Hour}, Node: "a", Say: func(string) {}}
-		if err := f.Follow(t.Context(), whatif.DrillPlan{Node: "a"}); !errors.Is(err, ErrInProgress) {
+		if err := f.Follow(t.Context(), whatif.DrillPlan{Node: "a"}); !errors.Is(err, op.ErrInProgress) {
 			t.Errorf("got %v", err)
 		}
 	})

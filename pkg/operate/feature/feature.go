@@ -1,7 +1,7 @@
 // Package feature is the interface through which a feature plugs into keeponed. A feature has a function
 // Register(*Daemon), which cmd/keeponed/app/features.go lists. That function takes what it needs from the Daemon,
 // and adds the feature's requests, work for holders, loops and checks. What a feature adds to a status is a
-// report.Feature, because the command line and the web page need that too.
+// diagnosis.Feature, because the command line and the web page need that too.
 package feature
 
 import (
@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"net/netip"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
@@ -21,7 +23,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -42,8 +43,8 @@ type Node struct {
 	Stderr   io.Writer // for other programs
 
 	Helpers    worker.Helpers
-	Ceph       worker.Ceph // for helpers; it follows CephUser
-	CephUser   *worker.CephUser
+	Ceph       storage.Ceph // for helpers; it follows CephUser
+	CephUser   *storage.CephUser
 	Containers *container.Containers
 	Services   Services
 }
@@ -69,7 +70,7 @@ type Cluster struct {
 	Local    *api.Local       // for methods that must not wait until State is current
 	Peers    *api.Node        // for methods of the node protocol
 	Power    *power.Switch
-	Views    []report.Feature // of all features
+	Views    []diagnosis.Feature // of all features
 
 	Leads        func() bool                // this node is the leader, and has everything that earlier leaders committed
 	View         func(core.State) core.View // what this node sees of the others

@@ -6,10 +6,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // Names and labels are a public interface. The help strings are also the table in docs/commands.md.
@@ -48,7 +48,7 @@ var nodeStates = []core.NodeState{core.NodeNew, core.NodeOnline, core.NodeSuspec
 // collector exports what `keepone status` shows as metrics.
 type collector struct {
 	status   func() op.Snapshot
-	features []report.Feature
+	features []diagnosis.Feature
 	counters *counters
 }
 
@@ -74,17 +74,17 @@ type gauge func(d *prometheus.Desc, value float64, labels ...string)
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	snapshot := c.status()
-	state, status := snapshot.State, report.NewStatus(snapshot, c.features)
+	state, status := snapshot.State, diagnosis.NewStatus(snapshot, c.features)
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
 	gauge(descBuild, 1, version.Version, version.Commit)
-	gauge(descQuorum, report.Number(status.Quorum))
-	gauge(descMaintenance, report.Number(status.Maintenance != nil))
+	gauge(descQuorum, diagnosis.Number(status.Quorum))
+	gauge(descMaintenance, diagnosis.Number(status.Maintenance != nil))
 	gauge(descFences, float64(openFences(state)))
 	gauge(descPowerOffs, float64(max(0, state.Spec.PowerOffLimit()-len(state.RecentlyPoweredOff(snapshot.Facts.Now)))))
-	for _, answer := range []report.ToleranceAnswer{report.ToleranceYes, report.ToleranceNo, report.ToleranceUnknown} {
-		gauge(descTolerance, report.Number(status.Tolerance.Answer == answer), string(answer))
+	for _, answer := range []diagnosis.ToleranceAnswer{diagnosis.ToleranceYes, diagnosis.ToleranceNo, diagnosis.ToleranceUnknown} {
+		gauge(descTolerance, diagnosis.Number(status.Tolerance.Answer == answer), string(answer))
 	}
 	for _, severity := range core.Severities {
 		gauge(descProblems, float64(countProblems(status.Problems, severity)), string(severity))
@@ -100,12 +100,12 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	for _, n := range status.Nodes {
-		gauge(descLeader, report.Number(n.Name == status.Leader), n.Name)
+		gauge(descLeader, diagnosis.Number(n.Name == status.Leader), n.Name)
 		collectNode(n, gauge)
 	}
 	for _, h := range status.Hosts {
-		for _, state := range report.HostStates {
-			gauge(descHost, report.Number(h.State == state), h.Name, state)
+		for _, state := range diagnosis.HostStates {
+			gauge(descHost, diagnosis.Number(h.State == state), h.Name, state)
 		}
 	}
 	for _, s := range status.Services {
@@ -129,9 +129,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-func collectNode(n report.Node, gauge gauge) {
+func collectNode(n diagnosis.Node, gauge gauge) {
 	for _, state := range nodeStates {
-		gauge(descNode, report.Number(n.State == string(state)), n.Name, string(state))
+		gauge(descNode, diagnosis.Number(n.State == string(state)), n.Name, string(state))
 	}
 	for i, link := range n.Links {
 		if link.Silent >= 0 {
@@ -139,20 +139,20 @@ func collectNode(n report.Node, gauge gauge) {
 		}
 	}
 	if n.BMC != "none" && n.BMC != "not tried" {
-		gauge(descBMC, report.Number(n.BMC == "ready"), n.Name)
+		gauge(descBMC, diagnosis.Number(n.BMC == "ready"), n.Name)
 	}
 	for _, s := range n.Storage {
-		gauge(descStorage, report.Number(s.Ready), n.Name, s.Service)
+		gauge(descStorage, diagnosis.Number(s.Ready), n.Name, s.Service)
 	}
 	for _, u := range n.Uplinks {
-		gauge(descNetwork, report.Number(u.Connected), n.Name, u.Service)
+		gauge(descNetwork, diagnosis.Number(u.Connected), n.Name, u.Service)
 	}
 }
 
-func collectService(s report.Service, gauge gauge) {
+func collectService(s diagnosis.Service, gauge gauge) {
 	gauge(descEpoch, float64(s.Epoch), s.Name)
 	if s.Cache != nil {
-		gauge(descCache, report.Number(s.Cache.State == report.CacheWorking), s.Name, s.Holder)
+		gauge(descCache, diagnosis.Number(s.Cache.State == diagnosis.CacheWorking), s.Name, s.Holder)
 		gauge(descCacheDirty, float64(s.Cache.Dirty), s.Name, s.Holder)
 	}
 }
@@ -174,13 +174,13 @@ func collectProbes(snapshot op.Snapshot, gauge gauge) {
 			if series := [2]string{p.Label(), action}; !sent[series] {
 				sent[series] = true
 				fails := slices.ContainsFunc(failing, func(f core.FailedProbe) bool { return f.Probe == p.Label() && f.WarnOnly == p.WarnOnly() })
-				gauge(descProbe, report.Number(fails), string(svc.Name), string(g.Node), p.Label(), action)
+				gauge(descProbe, diagnosis.Number(fails), string(svc.Name), string(g.Node), p.Label(), action)
 			}
 		}
 	}
 }
 
-func countProblems(problems []report.Problem, severity core.Severity) int {
+func countProblems(problems []diagnosis.Problem, severity core.Severity) int {
 	count := 0
 	for _, p := range problems {
 		if p.Severity == severity && !p.Muted {
@@ -203,20 +203,20 @@ func openFences(state core.State) int {
 // A service has a holder in some states, and none in others. It can wait in both cases.
 var (
 	statesWithHolder = []string{
-		report.StateRunning, report.StateStarting, report.StatePromoted, report.StateFailed, report.StateStopping,
-		report.StateContained, report.StateFencing, report.StateLost, report.StateWaiting,
+		diagnosis.StateRunning, diagnosis.StateStarting, diagnosis.StatePromoted, diagnosis.StateFailed, diagnosis.StateStopping,
+		diagnosis.StateContained, diagnosis.StateFencing, diagnosis.StateLost, diagnosis.StateWaiting,
 	}
-	statesWithoutHolder = []string{report.StateStopped, report.StateBlocked, report.StateWaiting}
+	statesWithoutHolder = []string{diagnosis.StateStopped, diagnosis.StateBlocked, diagnosis.StateWaiting}
 )
 
 // collectServiceStates sends a value for each state and each node that may run the service, and for each state
 // without a holder. That way a failover does not end any series.
-func collectServiceStates(s report.Service, candidates []string, gauge gauge) {
+func collectServiceStates(s diagnosis.Service, candidates []string, gauge gauge) {
 	sent := false
 	send := func(state, holder string) {
 		now := s.State == state && s.Holder == holder
 		sent = sent || now
-		gauge(descService, report.Number(now), s.Name, state, holder)
+		gauge(descService, diagnosis.Number(now), s.Name, state, holder)
 	}
 	for _, node := range candidates {
 		for _, state := range statesWithHolder {

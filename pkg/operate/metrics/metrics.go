@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 const (
@@ -35,7 +35,7 @@ type Options struct {
 	Address  string             // ADDRESS:PORT to listen on
 	DataDir  string             // where the counters are saved
 	Status   func() op.Snapshot // is called for each scrape, and returns well within 5 s
-	Features []report.Feature
+	Features []diagnosis.Feature
 	Log      *slog.Logger
 }
 
@@ -66,7 +66,7 @@ func New(o Options) (*Server, error) {
 }
 
 // handler returns a handler for a registry that contains only keepone's metrics.
-func handler(status func() op.Snapshot, features []report.Feature, counters *counters) (http.Handler, error) {
+func handler(status func() op.Snapshot, features []diagnosis.Feature, counters *counters) (http.Handler, error) {
 	registry := prometheus.NewRegistry()
 	if err := registry.Register(&collector{status: status, features: features, counters: counters}); err != nil {
 		return nil, err

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -68,7 +68,7 @@ func TestStateSeriesStay(t *testing.T) {
 // TestEveryStateHasASeries: a new state must be in one of the lists. One on a node that may not run
 // the service any more has a series too.
 func TestEveryStateHasASeries(t *testing.T) {
-	for _, state := range report.ServiceStates {
+	for _, state := range diagnosis.ServiceStates {
 		if !slices.Contains(statesWithHolder, state) && !slices.Contains(statesWithoutHolder, state) {
 			t.Errorf("no series for %s", state)
 		}

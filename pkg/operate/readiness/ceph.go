@@ -9,11 +9,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/pace"
 	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -73,11 +75,11 @@ func (c *Ceph) Close() {
 
 // Timeout returns how long one request of a start may take, by the speed of the last inspections.
 func (c *Ceph) Timeout() time.Duration {
-	return worker.CephTimeout * (c.inspections.Limit() / time.Second) / (inspectTimeout / time.Second)
+	return storage.CephTimeout * (c.inspections.Limit() / time.Second) / (inspectTimeout / time.Second)
 }
 
-// CutOff blocks the storage clients of a lost holder, see worker.CutOff.
-func (c *Ceph) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error) {
+// CutOff blocks the storage clients of a lost holder, see storage.CutOff.
+func (c *Ceph) CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error) {
 	cutter := c.cutter(order.Volume)
 	var answer worker.Response
 	err := c.cutOffs.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
@@ -89,10 +91,10 @@ func (c *Ceph) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDi
 		return err
 	})
 	if err != nil {
-		return worker.CutOffDid{}, err
+		return storage.CutOffDid{}, err
 	}
 	if answer.CutOff == nil {
-		return worker.CutOffDid{}, fmt.Errorf("cut off clients of %s: %w", order.Volume.Image, errEmpty)
+		return storage.CutOffDid{}, fmt.Errorf("cut off clients of %s: %w", order.Volume.Image, errEmpty)
 	}
 	return *answer.CutOff, nil
 }
@@ -139,15 +141,15 @@ func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec) (string, e
 
 // costsOf returns the request for the cost of a machine. It uses names for a standalone host, because the cluster
 // document has no addresses for it.
-func costsOf(machine core.NodeSpec) *worker.Costs {
+func costsOf(machine core.NodeSpec) *storage.Costs {
 	if len(machine.Links) > 0 {
-		return &worker.Costs{At: machine.Links}
+		return &storage.Costs{At: machine.Links}
 	}
 	names := []string{string(machine.Name)}
 	if machine.HostName != "" {
 		names = append(names, machine.HostName)
 	}
-	return &worker.Costs{Names: names}
+	return &storage.Costs{Names: names}
 }
 
 // LostOSDs opens a separate connection to query the OSDs of a lost node, because the other connections may be
@@ -158,24 +160,24 @@ type lostOSDs struct{ Connection }
 
 // Up implements cephnotify.OSDs.
 func (l lostOSDs) Up(ctx context.Context, at []netip.Addr, markDown bool) ([]string, error) {
-	return l.request(ctx, worker.OSDs{At: at, MarkDown: markDown})
+	return l.request(ctx, storage.OSDs{At: at, MarkDown: markDown})
 }
 
 var _ cephnotify.ClientBlocker = lostOSDs{}
 
 // MarkDead implements cephnotify.ClientBlocker.
 func (l lostOSDs) MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error) {
-	return l.request(ctx, worker.OSDs{At: at, MarkDown: true, Clients: clients})
+	return l.request(ctx, storage.OSDs{At: at, MarkDown: true, Clients: clients})
 }
 
 var _ cephnotify.SilentOSDs = lostOSDs{}
 
 // MarkSilentDown implements cephnotify.SilentOSDs.
 func (l lostOSDs) MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error) {
-	return l.request(ctx, worker.OSDs{At: at, MarkSilentDown: true})
+	return l.request(ctx, storage.OSDs{At: at, MarkSilentDown: true})
 }
 
-func (l lostOSDs) request(ctx context.Context, osds worker.OSDs) ([]string, error) {
+func (l lostOSDs) request(ctx context.Context, osds storage.OSDs) ([]string, error) {
 	ctx, cancel := clock.WithTimeout(ctx, osdsTimeout)
 	defer cancel()
 	answer, err := l.Do(ctx, worker.Request{Limit: osdsTimeout, OSDs: &osds})
@@ -215,7 +217,7 @@ func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeNa
 }
 
 // inspect opens an image read-only.
-func (c *Ceph) inspect(ctx context.Context, request worker.Inspect) (worker.Image, error) {
+func (c *Ceph) inspect(ctx context.Context, request worker.Inspect) (storage.Image, error) {
 	var answer worker.Response
 	err := c.inspections.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
 		answer, err = c.inspector.Do(ctx, worker.Request{Limit: limit, Inspect: &request})
@@ -223,20 +225,20 @@ func (c *Ceph) inspect(ctx context.Context, request worker.Inspect) (worker.Imag
 	})
 	if err != nil {
 		reconnects(c.inspector, err)
-		return worker.Image{}, err
+		return storage.Image{}, err
 	}
 	if answer.Image == nil {
-		return worker.Image{}, errEmpty
+		return storage.Image{}, errEmpty
 	}
 	return *answer.Image, nil
 }
 
 // check tests the operations that a start needs in Ceph. Like a start it uses a new connection, because an
 // existing connection keeps the caps that its key had when it was opened.
-func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (worker.Checked, error) {
+func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (storage.Checked, error) {
 	fresh, _, err := clock.Receive(ctx, c.fresh)
 	if err != nil {
-		return worker.Checked{}, fmt.Errorf("wait for another check of Ceph: %w", err)
+		return storage.Checked{}, fmt.Errorf("wait for another check of Ceph: %w", err)
 	}
 	defer func() {
 		fresh.Close()
@@ -249,10 +251,10 @@ func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (worker.Checke
 	})
 	if err != nil {
 		reconnects(c.inspector, err)
-		return worker.Checked{}, err
+		return storage.Checked{}, err
 	}
 	if answer.Checked == nil {
-		return worker.Checked{}, nil
+		return storage.Checked{}, nil
 	}
 	return *answer.Checked, nil
 }
@@ -261,8 +263,8 @@ func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (worker.Checke
 // to new connections only. A connection whose monitor died may search for another one for 30 s, while a new
 // connection tries all monitors at once.
 func reconnects(c Connection, err error) bool {
-	var failure *worker.Failure
-	if errors.As(err, &failure) && (failure.Code == worker.CodeNoCap || failure.Code == worker.CodeCephAway) {
+	var failure *fault.Failure
+	if errors.As(err, &failure) && (failure.Code == fault.CodeNoCap || failure.Code == fault.CodeCephAway) {
 		c.Close()
 		return true
 	}

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -26,9 +28,9 @@ func (s slowCeph) Do(ctx context.Context, r worker.Request) (worker.Response, er
 		return worker.Response{}, ctx.Err()
 	}
 	if needs < time.Duration(s) {
-		return worker.Response{}, &worker.Failure{Code: worker.CodeUnknown, Message: "no answer"}
+		return worker.Response{}, &fault.Failure{Code: fault.CodeUnknown, Message: "no answer"}
 	}
-	return worker.Response{CutOff: &worker.CutOffDid{}, Image: &worker.Image{}}, nil
+	return worker.Response{CutOff: &storage.CutOffDid{}, Image: &storage.Image{}}, nil
 }
 
 func (slowCeph) Close() {}
@@ -39,15 +41,15 @@ func TestSlowCeph(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCeph(func() Connection { return slowCeph(20 * time.Second) })
 		for try, fails := range []bool{true, false, false} {
-			if _, err := c.CutOff(t.Context(), worker.CutOff{}); (err != nil) != fails {
+			if _, err := c.CutOff(t.Context(), storage.CutOff{}); (err != nil) != fails {
 				t.Errorf("try %d: %v", try+1, err)
 			}
 		}
 		c = NewCeph(func() Connection { return slowCeph(2500 * time.Millisecond) })
-		if got := c.Timeout(); got != worker.CephTimeout {
+		if got := c.Timeout(); got != storage.CephTimeout {
 			t.Errorf("before a measurement: %v", got)
 		}
-		if _, err := c.inspect(t.Context(), worker.Inspect{}); err != nil || c.Timeout() <= worker.CephTimeout || c.Timeout() > 2*worker.CephTimeout {
+		if _, err := c.inspect(t.Context(), worker.Inspect{}); err != nil || c.Timeout() <= storage.CephTimeout || c.Timeout() > 2*storage.CephTimeout {
 			t.Errorf("after a slow inspection: %v, %v", c.Timeout(), err)
 		}
 	})

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // MethodFindings of the node protocol makes a member check now, and returns its Findings.
@@ -59,7 +59,7 @@ type Checker struct {
 	Monitors     string        // file with the monitors that Ceph has reported
 	Watchdog     string        // device in the node file; empty: none
 	More         []Check       // of features
-	Features     []report.Feature
+	Features     []diagnosis.Feature
 	// Refresh lists functions with which features renew their facts for `keepone doctor`.
 	Refresh []func(context.Context, *op.Facts)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
@@ -147,13 +148,13 @@ func (e *examination) members() {
 }
 
 // tolerance adds the verdict of the status, from the results of this examination.
-func (e *examination) tolerance(features []report.Feature, layout op.Ceph) {
+func (e *examination) tolerance(features []diagnosis.Feature, layout op.Ceph) {
 	if layout.Problem == "" && e.facts.Own != nil { // otherwise the holder's outlook counts
 		own := e.facts.Own[e.self]
 		own.Ceph = NewCephOutlook(e.state.Spec, layout, e.facts.Now)
 		e.facts.Own[e.self] = own
 	}
-	status := report.NewStatus(op.Snapshot{State: e.state, Facts: e.facts}, features)
+	status := diagnosis.NewStatus(op.Snapshot{State: e.state, Facts: e.facts}, features)
 	e.checks = append(e.checks, report.ToleranceChecks(status.Tolerance)...)
 }
 
@@ -183,7 +184,7 @@ func (e *examination) links(name core.NodeName) {
 
 // devices reports fence devices of a node or host that respond, and may fail in a fence.
 func (e *examination) devices(table string, name core.NodeName) {
-	for _, problem := range report.DeviceFindings(&e.state, e.facts.View, table, name) {
+	for _, problem := range diagnosis.DeviceFindings(&e.state, e.facts.View, table, name) {
 		e.add(name, "fence devices", problem.Text+": "+problem.Next, "")
 	}
 }

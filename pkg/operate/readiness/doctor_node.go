@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // maxSkew is the difference of two wall clocks at which logs are still easy to compare. keepone itself
@@ -98,9 +98,9 @@ func (e *examination) addresses() {
 		if spec == nil || links == nil {
 			continue
 		}
-		problem := strings.Join(report.LinkMismatches(links, spec.Links), "; ")
+		problem := strings.Join(diagnosis.LinkMismatches(links, spec.Links), "; ")
 		if problem != "" {
-			problem += "; " + report.LinkMismatchAdvice
+			problem += "; " + diagnosis.LinkMismatchAdvice
 		}
 		e.add(name, "link addresses", problem, "as in the cluster document")
 	}

@@ -7,19 +7,18 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // imageProblem returns why no node of the cluster can start a service on an RBD image, or "" if one can.
-func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) string {
+func imageProblem(image storage.Image, state core.State, svc core.ServiceSpec) string {
 	name := svc.Volume.Name()
 	switch {
 	case storage.IsLeft(image.Adoption):
 		return "image " + name + " " + storage.LeftReason(image.Making)
-	case image.Adoption == worker.AdoptionUndone:
+	case image.Adoption == storage.AdoptionUndone:
 		return fmt.Sprintf("image %s is left over from an adoption that was undone, and the old front-end is running: `rbd snap purge %[1]s` and `rbd rm %[1]s` remove it before another adoption. "+
 			"Without Ceph's admin key, add --id and keepone's Ceph user", name)
 	case image.Adoption != "":
@@ -31,7 +30,7 @@ func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) st
 	case image.Size == 0:
 		return fmt.Sprintf("image %s has size 0: it was never filled, or was truncated; restore it", name)
 	case image.Copy:
-		return worker.CopyReason(name)
+		return storage.CopyReason(name)
 	case image.Snapshots > ceph.MappableSnapshots && svc.Volume.Mapper != "librbd":
 		return fmt.Sprintf("image %s has %d snapshots, and the kernel maps no image with more than %d: remove some, `rbd snap ls %[1]s` lists them",
 			name, image.Snapshots, ceph.MappableSnapshots)
@@ -83,7 +82,7 @@ func addressProblem(client string, links []netip.Addr) string {
 }
 
 // manySnapshots returns the number of the image's snapshots if more are a risk, and 0 otherwise.
-func manySnapshots(image worker.Image) int {
+func manySnapshots(image storage.Image) int {
 	if image.Snapshots < ceph.ManySnapshots {
 		return 0
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func TestAddressProblem(t *testing.T) {
@@ -31,27 +31,27 @@ func TestImageProblem(t *testing.T) {
 	member, outsider := []string{"10.0.0.1:0/7"}, []string{"10.9.9.9:0/7"}
 	const begun = "2026-01-01T03:00:00Z"
 	for name, row := range map[string]struct {
-		image worker.Image
+		image storage.Image
 		state core.State
 		want  string // in the reason; empty: the image can be taken
 	}{
-		"complete":               {worker.Image{Size: 1}, free, ""},
-		"held":                   {worker.Image{Size: 1, Owners: member, Watchers: member}, held, ""},
-		"empty":                  {worker.Image{}, free, "has size 0"},
-		"copy of a mirror":       {worker.Image{Size: 1, Copy: true}, free, "rbd mirror image promote rbd/one"},
-		"too many snapshots":     {worker.Image{Size: 1, Snapshots: 511}, free, "has 511 snapshots"},
-		"the most snapshots":     {worker.Image{Size: 1, Snapshots: 510}, free, ""},
-		"being created":          {worker.Image{Size: 1, Making: begun, Owners: member, Watchers: member}, free, "is being created since " + begun + " by " + member[0]},
-		"incomplete":             {worker.Image{Size: 1, Making: begun}, free, "keepone volume create one --size SIZE --from TARBALL"},
-		"filled by an adoption":  {worker.Image{Size: 1, Making: begun, Adoption: "1a", Owners: member, Watchers: member}, free, "`keepone adopt` continues it"},
-		"adoption undone":        {worker.Image{Size: 1, Making: begun, Adoption: worker.AdoptionUndone}, free, "`rbd rm rbd/one`"},
-		"incomplete, lock left":  {worker.Image{Size: 1, Making: begun, Owners: member}, free, "is incomplete"},
-		"locked without a grant": {worker.Image{Size: 1, Owners: member}, free, "no node holds the service"},
-		"copied by a job":        {worker.Image{Size: 1, Owners: member, Watchers: member, JobClient: member[0]}, free, "wait for a volume job"},
-		"job was interrupted":    {worker.Image{Size: 1, Owners: member, JobClient: member[0]}, free, ""},
-		"mapped after a job":     {worker.Image{Size: 1, Owners: member, JobClient: outsider[0]}, free, "keepone volume claim one"},
-		"left mapped":            {worker.Image{Size: 1, Owners: member}, free, "keepone volume claim one"},
-		"locked by an outsider":  {worker.Image{Size: 1, Owners: outsider}, free, "is locked by 10.9.9.9:0/7, which is not in this cluster"},
+		"complete":               {storage.Image{Size: 1}, free, ""},
+		"held":                   {storage.Image{Size: 1, Owners: member, Watchers: member}, held, ""},
+		"empty":                  {storage.Image{}, free, "has size 0"},
+		"copy of a mirror":       {storage.Image{Size: 1, Copy: true}, free, "rbd mirror image promote rbd/one"},
+		"too many snapshots":     {storage.Image{Size: 1, Snapshots: 511}, free, "has 511 snapshots"},
+		"the most snapshots":     {storage.Image{Size: 1, Snapshots: 510}, free, ""},
+		"being created":          {storage.Image{Size: 1, Making: begun, Owners: member, Watchers: member}, free, "is being created since " + begun + " by " + member[0]},
+		"incomplete":             {storage.Image{Size: 1, Making: begun}, free, "keepone volume create one --size SIZE --from TARBALL"},
+		"filled by an adoption":  {storage.Image{Size: 1, Making: begun, Adoption: "1a", Owners: member, Watchers: member}, free, "`keepone adopt` continues it"},
+		"adoption undone":        {storage.Image{Size: 1, Making: begun, Adoption: storage.AdoptionUndone}, free, "`rbd rm rbd/one`"},
+		"incomplete, lock left":  {storage.Image{Size: 1, Making: begun, Owners: member}, free, "is incomplete"},
+		"locked without a grant": {storage.Image{Size: 1, Owners: member}, free, "no node holds the service"},
+		"copied by a job":        {storage.Image{Size: 1, Owners: member, Watchers: member, JobClient: member[0]}, free, "wait for a volume job"},
+		"job was interrupted":    {storage.Image{Size: 1, Owners: member, JobClient: member[0]}, free, ""},
+		"mapped after a job":     {storage.Image{Size: 1, Owners: member, JobClient: outsider[0]}, free, "keepone volume claim one"},
+		"left mapped":            {storage.Image{Size: 1, Owners: member}, free, "keepone volume claim one"},
+		"locked by an outsider":  {storage.Image{Size: 1, Owners: outsider}, free, "is locked by 10.9.9.9:0/7, which is not in this cluster"},
 	} {
 		if got := imageProblem(row.image, row.state, svc); (got == "") != (row.want == "") || !strings.Contains(got, row.want) {
 			t.Errorf("%s: %q, want %q", name, got, row.want)
@@ -64,7 +64,7 @@ func TestDoctorCountsSnapshots(t *testing.T) {
 	for count, fine := range map[int]bool{ceph.ManySnapshots - 1: true, ceph.ManySnapshots: false} {
 		e := examination{
 			state: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}},
-			found: map[core.NodeName]Findings{"a": {Ready: map[core.ServiceName]core.Ready{"one": {Snapshots: manySnapshots(worker.Image{Snapshots: count})}}}},
+			found: map[core.NodeName]Findings{"a": {Ready: map[core.ServiceName]core.Ready{"one": {Snapshots: manySnapshots(storage.Image{Snapshots: count})}}}},
 		}
 		e.snapshots()
 		if len(e.checks) != 1 || e.checks[0].OK != fine || !fine && !strings.Contains(e.checks[0].Text, "rbd/one has 400 snapshots") {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -23,15 +24,15 @@ const (
 // Survey queries where Ceph's daemons and the services' data are, and which permissions this node's key has. It
 // opens its own connection, because Ceph applies changed caps to new connections only.
 func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
-	return c.survey(ctx, spec, surveyTimeout, worker.Survey{})
+	return c.survey(ctx, spec, surveyTimeout, storage.Survey{})
 }
 
 // SurveyForDoctor is like Survey, with a longer timeout for a busy node.
 func (c *Ceph) SurveyForDoctor(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
-	return c.survey(ctx, spec, doctorSurveyTimeout, worker.Survey{})
+	return c.survey(ctx, spec, doctorSurveyTimeout, storage.Survey{})
 }
 
-func (c *Ceph) survey(ctx context.Context, spec core.Spec, timeout time.Duration, options worker.Survey) (ceph.Survey, error) {
+func (c *Ceph) survey(ctx context.Context, spec core.Spec, timeout time.Duration, options storage.Survey) (ceph.Survey, error) {
 	if !spec.UsesCeph() {
 		return ceph.Survey{}, nil
 	}

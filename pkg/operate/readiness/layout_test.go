@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -27,7 +28,7 @@ func TestSurveyUsesPresentCaps(t *testing.T) {
 			t.Errorf("%+v, %v", found, err)
 		}
 	}
-	fake.caps = worker.Response{Failure: &worker.Failure{Code: worker.CodeCephAway, Message: "no answer"}}
+	fake.caps = worker.Response{Failure: &fault.Failure{Code: fault.CodeCephAway, Message: "no answer"}}
 	if _, err := c.Survey(t.Context(), oneState.Spec); err == nil || !strings.Contains(err.Error(), "no answer") {
 		t.Errorf("Ceph is away: %v", err)
 	}

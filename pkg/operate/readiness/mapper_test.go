@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -59,7 +61,7 @@ func (c recordingConnection) Do(ctx context.Context, r worker.Request) (worker.R
 
 func newKeyedNode(t *testing.T, key cephkey.Type) *keyedNode {
 	t.Helper()
-	n := &keyedNode{keyring: filepath.Join(t.TempDir(), "keyring"), ceph: &fakeCeph{image: worker.Image{Size: 1, By: "10.0.0.1:0/7"}}}
+	n := &keyedNode{keyring: filepath.Join(t.TempDir(), "keyring"), ceph: &fakeCeph{image: storage.Image{Size: 1, By: "10.0.0.1:0/7"}}}
 	n.storage = NewStorage(NewCeph(func() Connection { return recordingConnection{n.ceph.connect(), n} }), ourLinks, n)
 	n.storage.FollowKey(func() (name, keyring string) { return "ha", n.keyring })
 	n.storage.kernel.checkType = func(t cephkey.Type) error {
@@ -136,7 +138,7 @@ func TestChangedKeyring(t *testing.T) {
 	if mapper := n.storage.Mapper(t.Context(), core.VolumeSpec{Mapper: "auto"}); mapper.Name != "librbd" {
 		t.Errorf("a start before the next round uses %+v", mapper)
 	}
-	n.ceph.caps = worker.Response{Failure: &worker.Failure{Code: worker.CodeCephConfig, Message: "the library is too old"}}
+	n.ceph.caps = worker.Response{Failure: &fault.Failure{Code: fault.CodeCephConfig, Message: "the library is too old"}}
 	ready := n.round(t.Context(), "krbd")
 	if ready.MayCutOff() || !strings.Contains(ready.Reason, "the library is too old") || !strings.Contains(ready.Reason, "Linux 6.1.0 can't use") {
 		t.Errorf("with the new key: %+v", ready)
@@ -236,7 +238,7 @@ func TestDoctorShowsMappers(t *testing.T) {
 
 func TestReadBalancerRulesOutTheKernel(t *testing.T) {
 	n := newKeyedNode(t, cephkey.AES)
-	n.ceph.caps.Checked = &worker.Checked{BalancesReads: true}
+	n.ceph.caps.Checked = &storage.Checked{BalancesReads: true}
 	if ready := n.round(t.Context(), "krbd"); ready.OK || !strings.Contains(ready.Reason, "pg-upmap-primary") {
 		t.Errorf("krbd: %+v", ready)
 	}
@@ -244,7 +246,7 @@ func TestReadBalancerRulesOutTheKernel(t *testing.T) {
 	if mapper := n.storage.Mapper(t.Context(), core.VolumeSpec{Mapper: "auto"}); !ready.OK || mapper.Name != "librbd" {
 		t.Errorf("auto: %+v with %+v", ready, mapper)
 	}
-	n.ceph.caps.Checked = &worker.Checked{}
+	n.ceph.caps.Checked = &storage.Checked{}
 	if ready := n.storage.CheckNow(t.Context(), stateWithMapper("krbd"))["one"]; !ready.OK {
 		t.Errorf("without the entries: %+v", ready)
 	}

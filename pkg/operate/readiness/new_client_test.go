@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -18,9 +20,9 @@ type oldMapCeph struct{ isStalled atomic.Bool }
 func (c *oldMapCeph) Do(_ context.Context, r worker.Request) (worker.Response, error) {
 	hasOldMap := r.Inspect != nil && !r.Inspect.AsNewClient
 	if c.isStalled.Load() && !hasOldMap {
-		return worker.Response{}, &worker.Failure{Code: worker.CodeCephAway, Message: "Ceph did not respond"}
+		return worker.Response{}, &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph did not respond"}
 	}
-	return worker.Response{Image: &worker.Image{Size: 1}}, nil
+	return worker.Response{Image: &storage.Image{Size: 1}}, nil
 }
 
 func (*oldMapCeph) Close() {}

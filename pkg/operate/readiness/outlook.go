@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -70,7 +70,7 @@ func (w *OutlookWatch) runsService(state *core.State) bool {
 func (w *OutlookWatch) update(ctx context.Context, state *core.State) {
 	began := max(w.Now(), state.Now)
 	isTried := clock.Since(ctx, w.markedDownAt) < trialInterval
-	survey, err := w.Ceph.survey(ctx, state.Spec, surveyTimeout, worker.Survey{SkipTrials: isTried})
+	survey, err := w.Ceph.survey(ctx, state.Spec, surveyTimeout, storage.Survey{SkipTrials: isTried})
 	if survey.Access.MarksDown {
 		w.markedDownAt = clock.Now(ctx)
 	}

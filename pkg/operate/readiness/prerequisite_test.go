@@ -5,6 +5,7 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -16,7 +17,7 @@ type failingConnection struct{}
 func (failingConnection) Close() {}
 
 func (failingConnection) Do(_ context.Context, r worker.Request) (worker.Response, error) {
-	return worker.Response{}, &worker.Failure{Code: worker.Code(r.Inspect.Volume.Image + r.Inspect.Volume.LUN), Message: "failed"}
+	return worker.Response{}, &fault.Failure{Code: fault.Code(r.Inspect.Volume.Image + r.Inspect.Volume.LUN), Message: "failed"}
 }
 
 // TestDoctorNamesPrerequisites examines a cluster that `keepone init` has just created.
@@ -24,9 +25,9 @@ func TestDoctorNamesPrerequisites(t *testing.T) {
 	state := core.State{
 		Nodes: map[core.NodeName]core.Node{"a": {Name: "a"}},
 		Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a", BMC: &core.BMCSpec{}}}, Services: []core.ServiceSpec{
-			{Name: "new", Volume: core.VolumeSpec{Image: string(worker.CodeImageMissing)}},
-			{Name: "refused", Volume: core.VolumeSpec{Image: string(worker.CodeNoCap)}},
-			{Name: "lun", Volume: core.VolumeSpec{LUN: string(worker.CodeImageMissing)}},
+			{Name: "new", Volume: core.VolumeSpec{Image: string(fault.CodeImageMissing)}},
+			{Name: "refused", Volume: core.VolumeSpec{Image: string(fault.CodeNoCap)}},
+			{Name: "lun", Volume: core.VolumeSpec{LUN: string(fault.CodeImageMissing)}},
 		}},
 	}
 	storage := NewStorage(NewCeph(func() Connection { return failingConnection{} }), ourLinks, fakeHost{})
@@ -58,9 +59,9 @@ func TestOnlyAnImageWithoutAResponseIsAStallOfCeph(t *testing.T) {
 		volume core.VolumeSpec
 		want   bool
 	}{
-		{core.VolumeSpec{Image: string(worker.CodeCephAway)}, true},
-		{core.VolumeSpec{LUN: string(worker.CodeCephAway)}, false},
-		{core.VolumeSpec{Image: string(worker.CodeNoCap)}, false},
+		{core.VolumeSpec{Image: string(fault.CodeCephAway)}, true},
+		{core.VolumeSpec{LUN: string(fault.CodeCephAway)}, false},
+		{core.VolumeSpec{Image: string(fault.CodeNoCap)}, false},
 	} {
 		storage := NewStorage(NewCeph(func() Connection { return failingConnection{} }), ourLinks, fakeHost{})
 		storage.CheckNow(t.Context(), core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: c.volume}}}})

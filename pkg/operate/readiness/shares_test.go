@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -12,7 +13,7 @@ import (
 func TestNodeWithoutShare(t *testing.T) {
 	for _, optional := range []bool{false, true} {
 		s, ceph := newFakeStorage(t)
-		ceph.caps = worker.Response{Checked: &worker.Checked{}}
+		ceph.caps = worker.Response{Checked: &storage.Checked{}}
 		shares := []core.ShareSpec{{Mount: t.TempDir(), Path: "/one", Source: "nas:/one", Optional: optional}}
 		state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Shares: shares}}}}
 		ready := s.CheckNow(t.Context(), state)["one"]

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -53,7 +55,7 @@ type Storage struct {
 }
 
 type successfulCheck struct {
-	worker.Checked
+	storage.Checked
 	at     time.Time
 	mapper string // for which it was made
 }
@@ -187,8 +189,8 @@ func (s *Storage) recordInspection(svc core.ServiceSpec, err error, now time.Tim
 	inCeph := storageOf(svc.Volume).inCeph
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.missing[svc.Name] = inCeph && worker.HasCode(err, worker.CodeImageMissing)
-	if inCeph && worker.HasCode(err, worker.CodeCephAway) {
+	s.missing[svc.Name] = inCeph && fault.HasCode(err, fault.CodeImageMissing)
+	if inCeph && fault.HasCode(err, fault.CodeCephAway) {
 		s.stalled = now
 	}
 }
@@ -215,7 +217,7 @@ func (s *Storage) MissingImages(state core.State) []core.ServiceName {
 
 // checkCeph returns the last successful check of what a start needs of Ceph, or makes a new one if
 // that is due.
-func (s *Storage) checkCeph(ctx context.Context, svc core.ServiceSpec) (worker.Checked, error) {
+func (s *Storage) checkCeph(ctx context.Context, svc core.ServiceSpec) (storage.Checked, error) {
 	s.mu.Lock()
 	last := s.checked[svc.Name]
 	s.mu.Unlock()

@@ -1,14 +1,14 @@
 package readiness
 
 import (
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // storageKind contains what the checks do differently for an RBD image and for a LUN.
 type storageKind struct {
 	// problem returns why no node can start the service on the inspected volume, or "" if one can.
-	problem func(worker.Image, core.State, core.ServiceSpec) string
+	problem func(storage.Image, core.State, core.ServiceSpec) string
 	// describe returns the text of `keepone doctor` for a node that could start the service.
 	describe func(core.Ready) string
 	// inCeph: the volume is part of the survey of Ceph, and the kernel limits its number of snapshots.
@@ -32,7 +32,7 @@ func describeImage(ready core.Ready) string {
 }
 
 // lunProblem returns what the helper process has found in the LUN's header and reservations.
-func lunProblem(lun worker.Image, _ core.State, _ core.ServiceSpec) string { return lun.Problem }
+func lunProblem(lun storage.Image, _ core.State, _ core.ServiceSpec) string { return lun.Problem }
 
 func describeLUN(ready core.Ready) string {
 	if ready.CanCutOff {

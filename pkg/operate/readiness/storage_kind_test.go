@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func TestStorageKinds(t *testing.T) {
@@ -15,12 +15,12 @@ func TestStorageKinds(t *testing.T) {
 	if lun.inCeph || !rbd.inCeph {
 		t.Errorf("in Ceph: LUN %t, RBD %t", lun.inCeph, rbd.inCeph)
 	}
-	if got := lun.problem(worker.Image{}, core.State{}, onLUN); got != "" {
+	if got := lun.problem(storage.Image{}, core.State{}, onLUN); got != "" {
 		t.Errorf("a rule for RBD images applies to a LUN: %s", got)
 	}
 	for want, got := range map[string]string{
-		"foreign key":             lun.problem(worker.Image{Problem: "foreign key"}, core.State{}, onLUN),
-		"has size 0":              rbd.problem(worker.Image{}, core.State{}, inCeph),
+		"foreign key":             lun.problem(storage.Image{Problem: "foreign key"}, core.State{}, onLUN),
+		"has size 0":              rbd.problem(storage.Image{}, core.State{}, inCeph),
 		"survive a power failure": lun.describe(core.Ready{CanCutOff: true}),
 		"needs the BMC":           lun.describe(core.Ready{}),
 		"remove that entry":       rbd.describe(core.Ready{}),

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -16,7 +18,7 @@ import (
 // does.
 type fakeCeph struct {
 	caps  worker.Response // answer to a check
-	image worker.Image
+	image storage.Image
 	asked int // inspections
 }
 
@@ -58,7 +60,7 @@ var (
 
 func newFakeStorage(t *testing.T) (*Storage, *fakeCeph) {
 	t.Helper()
-	fake := &fakeCeph{image: worker.Image{Size: 1, By: "10.0.0.1:0/7"}}
+	fake := &fakeCeph{image: storage.Image{Size: 1, By: "10.0.0.1:0/7"}}
 	ceph := NewCeph(fake.connect)
 	t.Cleanup(ceph.Close)
 	return NewStorage(ceph, ourLinks, fakeHost{}), fake
@@ -72,10 +74,10 @@ func TestChecksConnectAnew(t *testing.T) {
 		answer worker.Response
 		reason string
 	}{
-		{worker.Response{Checked: &worker.Checked{}}, ""},
-		{worker.Response{Failure: &worker.Failure{Code: worker.CodeNoCap, Message: "Ceph refuses pool data"}}, "refuses pool data"},
-		{worker.Response{Checked: &worker.Checked{Full: []string{"data"}}}, "pool data is full"},
-		{worker.Response{Checked: &worker.Checked{}}, ""},
+		{worker.Response{Checked: &storage.Checked{}}, ""},
+		{worker.Response{Failure: &fault.Failure{Code: fault.CodeNoCap, Message: "Ceph refuses pool data"}}, "refuses pool data"},
+		{worker.Response{Checked: &storage.Checked{Full: []string{"data"}}}, "pool data is full"},
+		{worker.Response{Checked: &storage.Checked{}}, ""},
 	} {
 		ceph.caps = step.answer
 		if got := s.CheckNow(t.Context(), oneState)["one"]; got.OK != (step.reason == "") || !strings.Contains(got.Reason, step.reason) {
@@ -87,7 +89,7 @@ func TestChecksConnectAnew(t *testing.T) {
 // TestTargetWithoutStorageProof: a policy that counts on a proof that the target can't give is reported before any failover.
 func TestTargetWithoutStorageProof(t *testing.T) {
 	s, target := newFakeStorage(t)
-	target.caps = worker.Response{Checked: &worker.Checked{NoCutOff: "no PREEMPT AND ABORT"}}
+	target.caps = worker.Response{Checked: &storage.Checked{NoCutOff: "no PREEMPT AND ABORT"}}
 	state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{LUN: core.LUNPrefix + "1"}}}}}
 
 	state.Spec.Fencing = core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofStorage}}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -50,7 +51,7 @@ func large() op.Snapshot {
 // muted returns the cluster with a mute that has begun a minute ago, and lasts for a day.
 func muted(t *testing.T, s op.Snapshot, id string) op.Snapshot {
 	t.Helper()
-	put, err := MuteTable.Put(&s.State, id, StoredMute{For: 24 * time.Hour, By: "anna (web page) on b"})
+	put, err := diagnosis.MuteTable.Put(&s.State, id, diagnosis.StoredMute{For: 24 * time.Hour, By: "anna (web page) on b"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +62,7 @@ func muted(t *testing.T, s op.Snapshot, id string) op.Snapshot {
 
 func summary(s op.Snapshot) string {
 	var lines []string
-	for _, c := range NewStatus(s, nil).Cards {
+	for _, c := range diagnosis.NewStatus(s, nil).Cards {
 		lines = append(lines, fmt.Sprintf("%s wait=%t %s %q", c.ID, c.Wait, c.Title, c.Steps))
 	}
 	return strings.Join(lines, "\n")
@@ -104,7 +105,7 @@ func TestCards(t *testing.T) {
 // TestEachProblemHasOneCard: no problem is lost in the grouping, and no two cards have one ID.
 func TestEachProblemHasOneCard(t *testing.T) {
 	for i, snapshot := range []op.Snapshot{stuck(), large(), isolated(), unfenceable(), hanging(), poolFull(), fullVolume(), withHosts()} {
-		s, cards := NewStatus(snapshot, nil), map[string]int{}
+		s, cards := diagnosis.NewStatus(snapshot, nil), map[string]int{}
 		for _, c := range s.Cards {
 			cards[c.ID] += max(len(c.Details), 1)
 		}
@@ -121,7 +122,7 @@ func TestEachProblemHasOneCard(t *testing.T) {
 
 // TestNoQuorumOffersNoRecovery: the first step brings nodes back. Recovery is only in the manual.
 func TestNoQuorumOffersNoRecovery(t *testing.T) {
-	cards := NewStatus(isolated(), nil).Cards
+	cards := diagnosis.NewStatus(isolated(), nil).Cards
 	if len(cards) != 1 || cards[0].Steps[0] != "Power on b or w. For b: `keepone power on b`." || strings.Contains(fmt.Sprint(cards[0].Steps), "recover") || cards[0].Manual == nil {
 		t.Errorf("%+v", cards)
 	}
@@ -129,7 +130,7 @@ func TestNoQuorumOffersNoRecovery(t *testing.T) {
 
 // TestLostServiceCountsFromTheLoss: its time is not that of its last start.
 func TestLostServiceCountsFromTheLoss(t *testing.T) {
-	if got := NewStatus(stuck(), nil).Services[0].Since; got != "2026-03-14T03:04:00Z" {
+	if got := diagnosis.NewStatus(stuck(), nil).Services[0].Since; got != "2026-03-14T03:04:00Z" {
 		t.Errorf("since %s", got)
 	}
 }
@@ -139,7 +140,7 @@ func TestBMCThatOthersHaveNotTried(t *testing.T) {
 	for lasts, want := range map[time.Duration]string{20 * time.Second: "Not tried yet by the others", 2 * time.Minute: "but other nodes can"} {
 		s := unfenceable()
 		s.Facts.Own = map[core.NodeName]op.Own{"w": {BMCFailing: map[core.NodeName]time.Duration{"a": lasts}}}
-		if got := NewStatus(s, nil); !hasProblem(got, "node a", want) {
+		if got := diagnosis.NewStatus(s, nil); !hasProblem(got, "node a", want) {
 			t.Errorf("after %s: %+v", lasts, got.Problems)
 		}
 	}
@@ -155,7 +156,7 @@ func TestMute(t *testing.T) {
 		"its ID": {muted(t, withHosts(), "bmc/kvm9"), true}, "its kind": {muted(t, withHosts(), "bmc"), true}, "another one": {muted(t, withHosts(), "bmc/kvm8"), false},
 		"it has ended": {ended, false}, "it has become critical": {muted(t, stuck(), "lost/a"), false},
 	} {
-		if s := NewStatus(c.cluster, nil); (s.Cards[0].Muted != nil) != c.want || s.Problems[0].Muted != c.want {
+		if s := diagnosis.NewStatus(c.cluster, nil); (s.Cards[0].Muted != nil) != c.want || s.Problems[0].Muted != c.want {
 			t.Errorf("%s: %+v", name, s.Cards[0])
 		}
 	}
@@ -163,24 +164,26 @@ func TestMute(t *testing.T) {
 
 func TestMuteOfCriticalCard(t *testing.T) {
 	const whileCritical, whileWarning = `{"For":86400000000000,"Critical":true}`, `{"For":86400000000000}`
-	down := func(host string, mutable bool) Problem {
-		return Problem{Kind: "guests", About: "host " + host, Text: "VM web is down", Mutable: mutable}
+	down := func(host string, mutable bool) diagnosis.Problem {
+		return diagnosis.Problem{Kind: "guests", About: "host " + host, Text: "VM web is down", Mutable: mutable}
 	}
 	for name, c := range map[string]struct {
-		problems []Problem
+		problems []diagnosis.Problem
 		id, row  string
 		want     bool
 	}{
-		"by its ID":                      {[]Problem{down("k1", true)}, "guests/k1", whileCritical, true},
-		"one of several alike":           {[]Problem{down("k1", true), down("k2", true), down("k3", true)}, "guests/k1", whileCritical, true},
-		"by its kind":                    {[]Problem{down("k1", true)}, "guests", whileCritical, false},
-		"it has become critical":         {[]Problem{down("k1", true)}, "guests/k1", whileWarning, false},
-		"another problem is not mutable": {[]Problem{down("k1", true), down("k1", false)}, "guests/k1", whileCritical, false},
+		"by its ID":                      {[]diagnosis.Problem{down("k1", true)}, "guests/k1", whileCritical, true},
+		"one of several alike":           {[]diagnosis.Problem{down("k1", true), down("k2", true), down("k3", true)}, "guests/k1", whileCritical, true},
+		"by its kind":                    {[]diagnosis.Problem{down("k1", true)}, "guests", whileCritical, false},
+		"it has become critical":         {[]diagnosis.Problem{down("k1", true)}, "guests/k1", whileWarning, false},
+		"another problem is not mutable": {[]diagnosis.Problem{down("k1", true), down("k1", false)}, "guests/k1", whileCritical, false},
 	} {
 		snapshot := reporttest.Healthy()
-		snapshot.State.Tables = map[core.TableName]map[string]core.Row{MuteTable.Name: {c.id: {Value: c.row, At: snapshot.Facts.Now}}}
-		feature := Feature{Problems: func(_ op.Snapshot, _ Status, list *Problems) { list.Add(RankServiceDown, c.problems...) }}
-		card, _ := NewStatus(snapshot, []Feature{feature}).Card("guests/k1")
+		snapshot.State.Tables = map[core.TableName]map[string]core.Row{diagnosis.MuteTable.Name: {c.id: {Value: c.row, At: snapshot.Facts.Now}}}
+		feature := diagnosis.Feature{Problems: func(_ op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+			list.Add(diagnosis.RankServiceDown, c.problems...)
+		}}
+		card, _ := diagnosis.NewStatus(snapshot, []diagnosis.Feature{feature}).Card("guests/k1")
 		if card.ID != "guests/k1" || (card.Muted != nil) != c.want {
 			t.Errorf("%s: %+v", name, card)
 		}

@@ -4,21 +4,22 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
-func printCards(p *terminal.Printer, s Status, l layout) {
+func printCards(p *terminal.Printer, s diagnosis.Status, l layout) {
 	p.Line("")
 	if len(s.Problems) == 0 {
 		text := terminal.Green.Paint("Nothing is wrong.")
 		for _, svc := range s.Services {
-			if svc.State != StateRunning && svc.State != StateStopped {
+			if svc.State != diagnosis.StateRunning && svc.State != diagnosis.StateStopped {
 				text = terminal.Yellow.Paint("Nothing is wrong, but " + svc.Name + " does not respond yet: it is " + svc.State + ".")
 			}
 		}
-		if len(s.Cards) == 0 && (s.Tolerance.Answer != ToleranceNo || s.Maintenance != nil) {
+		if len(s.Cards) == 0 && (s.Tolerance.Answer != diagnosis.ToleranceNo || s.Maintenance != nil) {
 			p.Line("%s", text)
 		}
 	}
@@ -29,21 +30,21 @@ func printCards(p *terminal.Printer, s Status, l layout) {
 		p.Line("  … and %d more.", l.gone)
 	}
 	isUrgent := len(s.Cards) > 0 && s.Cards[0].Severity == core.SeverityCritical // the present failure matters more than the next
-	_, hasOwnCard := s.Card(KindTolerance)
+	_, hasOwnCard := s.Card(diagnosis.KindTolerance)
 	if !isUrgent && !hasOwnCard && l.short == 0 && len(s.Services) > 0 {
 		printTolerance(p, s.Tolerance)
 	}
 }
 
-func printTolerance(p *terminal.Printer, t Tolerance) {
+func printTolerance(p *terminal.Printer, t diagnosis.Tolerance) {
 	color := terminal.Yellow
-	if t.Answer == ToleranceYes {
+	if t.Answer == diagnosis.ToleranceYes {
 		color = terminal.Green
 	}
 	p.Wrap("", "", color.Paint(terminal.Sentence(t.Text())), 0)
 }
 
-func printCard(p *terminal.Printer, c Card, short, details bool) {
+func printCard(p *terminal.Printer, c diagnosis.Card, short, details bool) {
 	mark := terminal.Yellow.Paint("!")
 	title := terminal.Bold.Paint(c.Title + ".")
 	text := " " + c.Text

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -12,8 +13,8 @@ import (
 )
 
 // withFindings returns a feature that reports some findings.
-func withFindings(rank Rank, findings ...Finding) []Feature {
-	return []Feature{{Problems: func(_ op.Snapshot, _ Status, list *Problems) {
+func withFindings(rank diagnosis.Rank, findings ...diagnosis.Finding) []diagnosis.Feature {
+	return []diagnosis.Feature{{Problems: func(_ op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
 		for _, f := range findings {
 			list.Report(rank, f)
 		}
@@ -30,7 +31,7 @@ func withoutB() op.Snapshot {
 	return snapshot
 }
 
-func cardIDs(s Status) []string {
+func cardIDs(s diagnosis.Status) []string {
 	var ids []string
 	for _, c := range s.Cards {
 		ids = append(ids, c.ID)
@@ -40,8 +41,8 @@ func cardIDs(s Status) []string {
 
 func TestPlannedWorkExplainsOnlyTheNodesThatItNames(t *testing.T) {
 	for absent, isExplained := range map[string]bool{"b": true, "w": false} {
-		work := Finding{Kind: "work", Subject: AboutCluster(), Title: Fact("work"), Expects: Expected{Absent: []string{absent}}}
-		s := NewStatus(withoutB(), withFindings(RankNotice, work))
+		work := diagnosis.Finding{Kind: "work", Subject: diagnosis.AboutCluster(), Title: diagnosis.Fact("work"), Expects: diagnosis.Expected{Absent: []string{absent}}}
+		s := diagnosis.NewStatus(withoutB(), withFindings(diagnosis.RankNotice, work))
 		if hasOwnCard := slices.Contains(cardIDs(s), "lost/b"); hasOwnCard == isExplained {
 			t.Errorf("work on %s: the cards are %q", absent, cardIDs(s))
 		}
@@ -53,11 +54,11 @@ func TestPlannedWorkExplainsOnlyTheNodesThatItNames(t *testing.T) {
 
 func TestLostHostAndItsVMsShareOneCard(t *testing.T) {
 	for needsConfirmation, want := range map[bool]string{false: "guests/b", true: "lost/b"} {
-		vms := Finding{
-			Kind: KindGuests, Subject: AboutHost("b"), Title: Complete("1 VM is down: db"), Steps: []string{"power b on"},
+		vms := diagnosis.Finding{
+			Kind: diagnosis.KindGuests, Subject: diagnosis.AboutHost("b"), Title: diagnosis.Complete("1 VM is down: db"), Steps: []string{"power b on"},
 			FollowsLoss: true, NeedsConfirmation: needsConfirmation,
 		}
-		s := NewStatus(withoutB(), withFindings(RankServiceDown, vms))
+		s := diagnosis.NewStatus(withoutB(), withFindings(diagnosis.RankServiceDown, vms))
 		for _, id := range []string{"guests/b", "lost/b"} {
 			if card, _ := s.Card(id); card.ID != want || !strings.Contains(card.Title+card.Text, "1 VM is down: db") {
 				t.Errorf("needs confirmation %t: %s is on the card %+v", needsConfirmation, id, card)
@@ -68,13 +69,13 @@ func TestLostHostAndItsVMsShareOneCard(t *testing.T) {
 
 func TestPressingProblemKeepsItsStepsOnASmallScreen(t *testing.T) {
 	long := strings.Repeat("This sentence fills the screen. ", 12)
-	var findings []Finding
+	var findings []diagnosis.Finding
 	for _, kind := range []string{"old", "older", "oldest"} {
-		findings = append(findings, Finding{Kind: kind, Subject: AboutCluster(), Title: Fact("%s", kind), Cause: long, Steps: []string{long}})
+		findings = append(findings, diagnosis.Finding{Kind: kind, Subject: diagnosis.AboutCluster(), Title: diagnosis.Fact("%s", kind), Cause: long, Steps: []string{long}})
 	}
-	findings = append(findings, Finding{Kind: "roll", Subject: AboutCluster(), Title: Fact("halted"), Steps: []string{"`keepone roll resume`"}, Pressing: true})
+	findings = append(findings, diagnosis.Finding{Kind: "roll", Subject: diagnosis.AboutCluster(), Title: diagnosis.Fact("halted"), Steps: []string{"`keepone roll resume`"}, Pressing: true})
 	var out strings.Builder
-	if err := StatusText(&out, NewStatus(reporttest.Healthy(), withFindings(RankAtRisk, findings...)), terminal.Style{Width: 80, Lines: 24}); err != nil {
+	if err := StatusText(&out, diagnosis.NewStatus(reporttest.Healthy(), withFindings(diagnosis.RankAtRisk, findings...)), terminal.Style{Width: 80, Lines: 24}); err != nil {
 		t.Fatal(err)
 	}
 	if text := out.String(); !strings.Contains(text, "keepone roll resume") || strings.Count(text, "\n") > 24 {

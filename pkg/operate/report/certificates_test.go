@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -29,8 +30,8 @@ func TestCertificateProblems(t *testing.T) {
 		"the CA's ended": {now.Add(1000 * day), now.Add(-day), "cluster", "no node can join or be replaced"},
 	} {
 		snapshot.Facts.Own = map[core.NodeName]op.Own{"b": {Certificate: op.Validity{Node: row.node, CA: row.ca}}}
-		status := NewStatus(snapshot, nil)
-		var found []Problem
+		status := diagnosis.NewStatus(snapshot, nil)
+		var found []diagnosis.Problem
 		for _, p := range status.Problems {
 			if strings.Contains(p.Text, "certificate") {
 				found = append(found, p)

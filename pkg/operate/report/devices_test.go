@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -18,10 +19,10 @@ func TestWarningOfAFenceDeviceIsShown(t *testing.T) {
 			machine: {Verified: true, Warning: core.DeviceWarning{Text: "sluggish", Next: "replace it"}},
 		}
 		var check bytes.Buffer
-		if err := FenceCheckText(&check, NewFenceCheck(op.FenceCheck{Look: snapshot}), terminal.Style{}); err != nil {
+		if err := FenceCheckText(&check, diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil), terminal.Style{}); err != nil {
 			t.Fatal(err)
 		}
-		for what, text := range map[string]string{"fence check": check.String(), "status": fmt.Sprint(NewStatus(snapshot, nil).Problems)} {
+		for what, text := range map[string]string{"fence check": check.String(), "status": fmt.Sprint(diagnosis.NewStatus(snapshot, nil).Problems)} {
 			if strings.Count(text, "sluggish") != 1 {
 				t.Errorf("%s does not warn of %s once:\n%s", what, machine, text)
 			}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -30,9 +31,9 @@ type Check struct {
 const toleranceCheck = "loss of a machine"
 
 // ToleranceChecks returns the verdict of a status as lines of `keepone doctor`. An unknown verdict fails the check.
-func ToleranceChecks(t Tolerance) []op.Check {
-	if t.Answer != ToleranceNo {
-		return []op.Check{{What: toleranceCheck, OK: t.Answer == ToleranceYes, Text: t.Text(), Needs: op.NeedsOtherNode}}
+func ToleranceChecks(t diagnosis.Tolerance) []op.Check {
+	if t.Answer != diagnosis.ToleranceNo {
+		return []op.Check{{What: toleranceCheck, OK: t.Answer == diagnosis.ToleranceYes, Text: t.Text(), Needs: op.NeedsOtherNode}}
 	}
 	var checks []op.Check
 	for _, gap := range t.Gaps {
@@ -47,7 +48,7 @@ func ToleranceChecks(t Tolerance) []op.Check {
 
 // NewDoctorReport returns the report for a daemon's response.
 func NewDoctorReport(d op.Doctor) DoctorReport {
-	r := DoctorReport{Schema: Schema, Checks: []Check{}}
+	r := DoctorReport{Schema: diagnosis.Schema, Checks: []Check{}}
 	for _, check := range d.Checks {
 		r.Checks = append(r.Checks, Check{string(check.Node), check.What, check.OK, check.Text, check.Note})
 		if !check.OK {

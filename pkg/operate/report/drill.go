@@ -11,7 +11,7 @@ import (
 )
 
 // PrepareDrill returns the plan for a drill, based on a daemon's snapshot.
-func PrepareDrill(snapshot op.Snapshot, features []Feature, d whatif.Drill) (whatif.DrillPlan, error) {
+func PrepareDrill(snapshot op.Snapshot, features []diagnosis.Feature, d whatif.Drill) (whatif.DrillPlan, error) {
 	d.ManagerExcludes = diagnosis.ExcludedNodes(snapshot, features)
 	d.Manager = snapshot.Facts.Forecast
 	return whatif.PlanDrill(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, d)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -28,7 +29,7 @@ func TestChangedCertificateIsAProblemWithItsStep(t *testing.T) {
 		own := snapshot.Facts.Own["a"]
 		own.ChangedCertificates = []op.ChangedCertificate{{Device: "fence_redfish 10.0.9.2", Machines: []core.NodeName{"b"}}}
 		snapshot.Facts.Own["a"] = own
-		problems := fmt.Sprint(NewStatus(snapshot, nil).Problems)
+		problems := fmt.Sprint(diagnosis.NewStatus(snapshot, nil).Problems)
 		if !strings.Contains(problems, cause) || !strings.Contains(problems, "`keepone fence accept-certificate`") {
 			t.Errorf("%s: %s", name, problems)
 		}

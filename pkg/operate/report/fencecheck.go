@@ -10,7 +10,7 @@ import (
 )
 
 // FenceCheckText writes a FenceCheck as text.
-func FenceCheckText(w io.Writer, c FenceCheck, style terminal.Style) error {
+func FenceCheckText(w io.Writer, c diagnosis.FenceCheck, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	t := terminal.Table{{"NODE", "CAN BE FENCED", "TESTED BY", "BMC", "STORAGE"}}
 	for _, node := range slices.Concat(c.Nodes, c.Hosts) {
@@ -44,7 +44,7 @@ func FenceCheckText(w io.Writer, c FenceCheck, style terminal.Style) error {
 	return p.Print(w)
 }
 
-func canBeFencedCell(node FenceCheckNode) string {
+func canBeFencedCell(node diagnosis.FenceCheckNode) string {
 	switch {
 	case !node.CanBeFenced:
 		return terminal.Red.Paint("NO")
@@ -54,7 +54,7 @@ func canBeFencedCell(node FenceCheckNode) string {
 	return terminal.Green.Paint("yes")
 }
 
-func cutOffCell(by FenceCheckResult) string {
+func cutOffCell(by diagnosis.FenceCheckResult) string {
 	for _, cut := range by.Storage {
 		if !cut.Ready {
 			return terminal.Red.Paint("problem")

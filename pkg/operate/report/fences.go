@@ -82,7 +82,7 @@ type fenceLister struct {
 // NewFences returns the fences of a state.
 func NewFences(snapshot op.Snapshot) Fences {
 	b := fenceLister{state: snapshot.State, clock: diagnosis.NewWallClock(snapshot.State.History)}
-	out := Fences{Schema: Schema, Fences: []Fence{}}
+	out := Fences{Schema: diagnosis.Schema, Fences: []Fence{}}
 	for _, f := range b.state.Fences {
 		out.Fences = append(out.Fences, b.fence(f))
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -98,7 +99,7 @@ type Phases struct {
 
 // NewHistory returns the newest events. An empty service means all services, limit 0 all events.
 func NewHistory(events []core.Event, service core.ServiceName, limit int) History {
-	h := History{Schema: Schema, Events: []Event{}}
+	h := History{Schema: diagnosis.Schema, Events: []Event{}}
 	drills := openDrills{}
 	installing := servicesBeingInstalled(events)
 	records := event.DecodeAll(events)
@@ -189,8 +190,8 @@ func newEvent(e core.Event) Event {
 	}
 	if p := e.Phases; p != nil {
 		out.Phases = &Phases{
-			Detect: Seconds(p.Detect), Decide: Seconds(p.Decide), Fence: Seconds(p.Fence), Stop: Seconds(p.Stop),
-			Storage: Seconds(p.Storage), Start: Seconds(p.Start), Probe: Seconds(p.Probe), Total: Seconds(p.Total()),
+			Detect: diagnosis.Seconds(p.Detect), Decide: diagnosis.Seconds(p.Decide), Fence: diagnosis.Seconds(p.Fence), Stop: diagnosis.Seconds(p.Stop),
+			Storage: diagnosis.Seconds(p.Storage), Start: diagnosis.Seconds(p.Start), Probe: diagnosis.Seconds(p.Probe), Total: diagnosis.Seconds(p.Total()),
 		}
 	}
 	return out
@@ -243,7 +244,7 @@ func NewExplanation(h History, spec core.Spec, id uint64) (Explanation, error) {
 		return Explanation{}, fmt.Errorf("explain %d: %w", id, ErrNoEvent)
 	}
 	e := h.Events[at]
-	x := Explanation{Schema: Schema, Event: e, Text: e.Line(), Related: []Event{}, Outage: h.outageOf(e), software: spec.Software(core.ServiceName(e.Service))}
+	x := Explanation{Schema: diagnosis.Schema, Event: e, Text: e.Line(), Related: []Event{}, Outage: h.outageOf(e), software: spec.Software(core.ServiceName(e.Service))}
 	for _, i := range relatedEvents(h.Events, at) {
 		x.Related = append(x.Related, h.Events[i])
 	}
@@ -291,7 +292,7 @@ func printPhases(p *terminal.Printer, e Event, software string) {
 	}
 	p.Line("\nPhases of the %.2f s:", e.Phases.Total)
 	for _, phase := range event.Phases(e.Stored) {
-		p.Line("  %-8s %6.2f s  %s", phase.Name, Seconds(phase.Took), terminal.Dim.Paint(phase.About))
+		p.Line("  %-8s %6.2f s  %s", phase.Name, diagnosis.Seconds(phase.Took), terminal.Dim.Paint(phase.About))
 	}
 	if own := e.Phases.Probe; own > 0 && e.Kind != string(core.EventGuests) {
 		p.Wrap("", "", fmt.Sprintf("keepone needed %.2f s until the container ran, and %s %.2f s to start in it.", e.Phases.Total-own, software, own), 0)

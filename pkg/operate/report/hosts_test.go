@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
@@ -17,12 +18,12 @@ func TestStateOfAHost(t *testing.T) {
 		want    string
 		problem bool
 	}{
-		"no guard":                {live: core.LiveDown, on: later, want: HostNotWatched},
-		"no guard, and off":       {live: core.LiveDown, on: earlier, off: later, want: HostOff, problem: true},
-		"no guard, and on again":  {live: core.LiveDown, on: later, off: earlier, want: HostNotWatched},
-		"heard":                   {guard: true, live: core.LiveOnline, off: earlier, want: HostOnline},
-		"silent":                  {guard: true, live: core.LiveDown, want: HostSilent},
-		"silent, and its BMC off": {guard: true, live: core.LiveDown, off: later, want: HostOff},
+		"no guard":                {live: core.LiveDown, on: later, want: diagnosis.HostNotWatched},
+		"no guard, and off":       {live: core.LiveDown, on: earlier, off: later, want: diagnosis.HostOff, problem: true},
+		"no guard, and on again":  {live: core.LiveDown, on: later, off: earlier, want: diagnosis.HostNotWatched},
+		"heard":                   {guard: true, live: core.LiveOnline, off: earlier, want: diagnosis.HostOnline},
+		"silent":                  {guard: true, live: core.LiveDown, want: diagnosis.HostSilent},
+		"silent, and its BMC off": {guard: true, live: core.LiveDown, off: later, want: diagnosis.HostOff},
 	} {
 		snapshot := reporttest.Healthy()
 		snapshot.State.Spec.Hosts = []core.HostSpec{{Name: "kvm7", BMC: &core.BMCSpec{}}}
@@ -33,8 +34,8 @@ func TestStateOfAHost(t *testing.T) {
 		view.Hosts = map[core.NodeName]core.HostView{"kvm7": {Live: c.live}}
 		view.Nodes["a"].Report.SeenOn = map[core.NodeName]core.Time{"kvm7": c.on}
 		view.Nodes["b"].Report.SeenOff = map[core.NodeName]core.Time{"kvm7": c.off}
-		status := NewStatus(snapshot, nil)
-		problem := slices.ContainsFunc(status.Problems, func(p Problem) bool { return p.Kind == KindLost })
+		status := diagnosis.NewStatus(snapshot, nil)
+		problem := slices.ContainsFunc(status.Problems, func(p diagnosis.Problem) bool { return p.Kind == diagnosis.KindLost })
 		if status.Hosts[0].State != c.want || problem != c.problem {
 			t.Errorf("%s: %+v, problems %+v", name, status.Hosts[0], status.Problems)
 		}

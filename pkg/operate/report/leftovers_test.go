@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -64,8 +65,8 @@ func TestNodeAfterBoot(t *testing.T) {
 		b.Report, b.BootID = &report, report.BootID
 		c.change(&snapshot, &b)
 		snapshot.Facts.View.Nodes["b"] = b
-		var found []Problem
-		for _, p := range NewStatus(snapshot, nil).Problems {
+		var found []diagnosis.Problem
+		for _, p := range diagnosis.NewStatus(snapshot, nil).Problems {
 			if p.About == "node b" {
 				found = append(found, p)
 			}

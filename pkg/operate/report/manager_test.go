@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -37,10 +38,10 @@ func TestStatusAndWhatIfFollowPacemakersScheduler(t *testing.T) {
 		if err != nil || prediction.Services[0].Missing != tt.placement.Text() {
 			t.Errorf("%s: got %+v and %v, want the reason %q", name, prediction.Services, err, tt.placement.Text())
 		}
-		s := NewStatus(snapshot, nil)
+		s := diagnosis.NewStatus(snapshot, nil)
 		isSafe := tt.placement.Remedy == ""
-		hasRemedy := slices.ContainsFunc(s.Problems, func(p Problem) bool { return strings.Contains(p.Next, banned.Remedy) })
-		if (s.Tolerance.Answer == ToleranceYes) != isSafe || hasRemedy == isSafe || !slices.Equal(s.Services[0].Next, tt.next) {
+		hasRemedy := slices.ContainsFunc(s.Problems, func(p diagnosis.Problem) bool { return strings.Contains(p.Next, banned.Remedy) })
+		if (s.Tolerance.Answer == diagnosis.ToleranceYes) != isSafe || hasRemedy == isSafe || !slices.Equal(s.Services[0].Next, tt.next) {
 			t.Errorf("%s: got %+v, the candidates %v and the problems %+v", name, s.Tolerance, s.Services[0].Next, s.Problems)
 		}
 	}
@@ -52,7 +53,7 @@ func TestNothingIsPromisedWithoutPacemakersScheduler(t *testing.T) {
 	if _, err := NewWhatIf(snapshot, nil, whatif.Loss{Node: "a"}); !errors.Is(err, whatif.ErrManagerUnknown) {
 		t.Errorf("what-if: got %v", err)
 	}
-	if got := NewStatus(snapshot, nil).Tolerance; got.Answer != ToleranceUnknown {
+	if got := diagnosis.NewStatus(snapshot, nil).Tolerance; got.Answer != diagnosis.ToleranceUnknown {
 		t.Errorf("status: got %+v", got)
 	}
 }
@@ -63,7 +64,7 @@ func TestServiceThatPacemakerKeepsDownNeedsAnOperator(t *testing.T) {
 	service := snapshot.State.Services["front"]
 	service.Grant = nil
 	snapshot.State.Services["front"] = service
-	cards := NewStatus(snapshot, nil).Cards
+	cards := diagnosis.NewStatus(snapshot, nil).Cards
 	if len(cards) == 0 || cards[0].Severity != core.SeverityCritical || cards[0].Wait || !strings.Contains(strings.Join(cards[0].Steps, " "), banned.Remedy) {
 		t.Errorf("got %+v, want a critical card with the remedy", cards)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -17,7 +18,7 @@ func TestOperations(t *testing.T) {
 	running := func(kind core.OperationKind, by string) core.Operation {
 		return core.Operation{Kind: kind, Service: "one", Node: "n3", By: by, Token: string(kind), Began: now - core.Time(10*time.Minute), Renewed: now}
 	}
-	s := NewStatus(op.Snapshot{
+	s := diagnosis.NewStatus(op.Snapshot{
 		State: core.State{
 			Now: now, Spec: core.Spec{Cluster: "garage", Services: []core.ServiceSpec{{Name: "one"}}}, Nodes: map[core.NodeName]core.Node{"n3": {}},
 			Services:   map[core.ServiceName]core.Service{"one": {Name: "one"}},

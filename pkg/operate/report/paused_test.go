@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -20,8 +21,8 @@ func TestStatusOfAPausedService(t *testing.T) {
 	} {
 		snapshot := isolated()
 		change(&snapshot.Facts)
-		s := NewStatus(snapshot, nil)
-		if s.Services[0].State != StateWaiting || !hasProblem(s, "service front", "paused on") {
+		s := diagnosis.NewStatus(snapshot, nil)
+		if s.Services[0].State != diagnosis.StateWaiting || !hasProblem(s, "service front", "paused on") {
 			t.Errorf("%s: %s, %+v", name, s.Services[0].State, s.Problems)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -27,28 +28,28 @@ func TestServiceDownProblems(t *testing.T) {
 		snapshot          op.Snapshot
 		state, text, next string // text: empty if the service has no problem
 	}{
-		"well":                 {reporttest.Healthy(), StateRunning, "", ""},
-		"maintenance, it runs": {maintained(func(*core.State) {}), StateRunning, "", ""},
+		"well":                 {reporttest.Healthy(), diagnosis.StateRunning, "", ""},
+		"maintenance, it runs": {maintained(func(*core.State) {}), diagnosis.StateRunning, "", ""},
 		"maintenance, its holder booted": {maintained(func(s *core.State) {
 			s.Services["front"] = core.Service{Name: "front", Epoch: 7}
-		}), StateWaiting, "does not start during maintenance mode", "when your work allows it: `keepone maintenance off`"},
+		}), diagnosis.StateWaiting, "does not start during maintenance mode", "when your work allows it: `keepone maintenance off`"},
 		"maintenance, stopped by a person": {maintained(func(s *core.State) {
 			s.Services["front"] = core.Service{Name: "front", Epoch: 7, Stopped: true}
-		}), StateStopped, "", ""},
-		"maintenance, its holder is lost": {maintained(func(s *core.State) { setState(s, "a", core.NodeDown) }), StateLost, "a is down", "when your work allows it: `keepone maintenance off`"},
+		}), diagnosis.StateStopped, "", ""},
+		"maintenance, its holder is lost": {maintained(func(s *core.State) { setState(s, "a", core.NodeDown) }), diagnosis.StateLost, "a is down", "when your work allows it: `keepone maintenance off`"},
 		"the other one was drained": {func() op.Snapshot {
 			snapshot := reporttest.Healthy()
 			b := snapshot.State.Nodes["b"]
 			b.Standby = true
 			snapshot.State.Nodes["b"] = b
 			return snapshot
-		}(), StateRunning, "no other node can run it now: b is drained", "`keepone undrain b`"},
+		}(), diagnosis.StateRunning, "no other node can run it now: b is drained", "`keepone undrain b`"},
 	} {
-		status := NewStatus(row.snapshot, nil)
+		status := diagnosis.NewStatus(row.snapshot, nil)
 		if got := status.Services[0].State; got != row.state {
 			t.Errorf("%s: state %s, want %s", name, got, row.state)
 		}
-		i := slices.IndexFunc(status.Problems, func(p Problem) bool { return p.About == "service front" })
+		i := slices.IndexFunc(status.Problems, func(p diagnosis.Problem) bool { return p.About == "service front" })
 		switch {
 		case row.text == "" && i >= 0:
 			t.Errorf("%s: told %+v", name, status.Problems[i])
@@ -77,7 +78,7 @@ func TestNoQuorumAdvice(t *testing.T) {
 		if row.idle != "" {
 			snapshot.Facts.View.Nodes[row.idle] = core.NodeView{Live: core.LiveOnline}
 		}
-		next := NewStatus(snapshot, nil).Problems[0].Next
+		next := diagnosis.NewStatus(snapshot, nil).Problems[0].Next
 		if slices.ContainsFunc(row.want, func(words string) bool { return !strings.Contains(next, words) }) || strings.Contains(next, row.not) {
 			t.Errorf("%s: %q", name, next)
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -35,7 +36,7 @@ func TestStorageCutOffOnly(t *testing.T) {
 		if kind != "" {
 			f.Proofs = []core.Proof{{Kind: core.ProofStorage, BootID: f.BootID}, {Kind: kind, BootID: f.BootID}}
 		}
-		found := slices.ContainsFunc(NewStatus(snapshot, nil).Problems, func(p Problem) bool { return strings.Contains(p.Next, "keepone fence a") })
+		found := slices.ContainsFunc(diagnosis.NewStatus(snapshot, nil).Problems, func(p diagnosis.Problem) bool { return strings.Contains(p.Next, "keepone fence a") })
 		if found != want {
 			t.Errorf("proof %q: told %t, want %t", kind, found, want)
 		}
@@ -47,7 +48,7 @@ func TestLostNodeWithADeadBMCIsPoweredOffByHand(t *testing.T) {
 	snapshot.State.Services["front"].Grant.Node = "b"
 	f := &snapshot.State.Fences[0]
 	f.State, f.Proofs = core.FenceConfirmed, []core.Proof{{Kind: core.ProofStorage, BootID: f.BootID}}
-	card, _ := NewStatus(snapshot, nil).Card(CardID(KindLost, "a"))
+	card, _ := diagnosis.NewStatus(snapshot, nil).Card(diagnosis.CardID(diagnosis.KindLost, "a"))
 	steps := strings.Join(card.Steps, " ")
 	if !strings.Contains(card.Text, "can't use its BMC") || !strings.Contains(steps, "by hand") || strings.Contains(steps, "keepone fence") {
 		t.Errorf("the card says %q, and advises %q", card.Text, steps)
@@ -262,7 +263,7 @@ func TestGolden(t *testing.T) {
 	}
 	text := func(snapshot op.Snapshot) func(*bytes.Buffer) error {
 		return func(b *bytes.Buffer) error {
-			_, err := b.WriteString(reporttest.Text(t, StatusText, NewStatus(snapshot, nil)))
+			_, err := b.WriteString(reporttest.Text(t, StatusText, diagnosis.NewStatus(snapshot, nil)))
 			return err
 		}
 	}
@@ -271,12 +272,12 @@ func TestGolden(t *testing.T) {
 		"status-empty.txt":        text(op.Snapshot{}),
 		"status-cache.txt":        text(cached("")),
 		"status-no-cache.txt":     text(cached("its disk has failed")),
-		"status-cache.json":       asJSON(NewStatus(cached(""), nil).Services),
-		"status.json":             asJSON(NewStatus(reporttest.Lost(), nil)),
+		"status-cache.json":       asJSON(diagnosis.NewStatus(cached(""), nil).Services),
+		"status.json":             asJSON(diagnosis.NewStatus(reporttest.Lost(), nil)),
 		"history.json":            asJSON(NewHistory(events(), "front", 1)),
 		"status-full.txt":         text(fullVolume()),
 		"status-hosts.txt":        text(withHosts()),
-		"status-hosts.json":       asJSON(NewStatus(withHosts(), nil).Hosts),
+		"status-hosts.json":       asJSON(diagnosis.NewStatus(withHosts(), nil).Hosts),
 		"status-pool-full.txt":    text(poolFull()),
 		"status-network-lost.txt": text(linked(uplinkLost, uplinkGood)),
 		"status-unfenceable.txt":  text(unfenceable()),
@@ -284,17 +285,17 @@ func TestGolden(t *testing.T) {
 		"status-large.txt":        text(large()),
 		"status-muted.txt":        text(muted(t, withHosts(), "bmc/kvm9")),
 		"status-hanging.txt":      text(hanging()),
-		"fence-check.txt":         func(b *bytes.Buffer) error { return FenceCheckText(b, NewFenceCheck(checked()), style) },
+		"fence-check.txt":         func(b *bytes.Buffer) error { return FenceCheckText(b, diagnosis.NewFenceCheck(checked(), nil), style) },
 		"fence-check-hosts.txt": func(b *bytes.Buffer) error {
 			snapshot := withHosts()
 			for _, by := range []core.NodeName{"a", "b", "w"} {
 				snapshot.Facts.View.Nodes[by].Report.BMCs["kvm9"] = "login refused: check the BMC's user and password"
 			}
 			snapshot.Facts.View.Nodes["a"].Report.BMCIdentities = map[core.NodeName]core.Identity{"kvm7": {GUID: "4c4c4544004a3310804bb4c04f565931"}}
-			return FenceCheckText(b, NewFenceCheck(op.FenceCheck{Look: snapshot}), style)
+			return FenceCheckText(b, diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil), style)
 		},
 		"fence-check-well.txt": func(b *bytes.Buffer) error {
-			return FenceCheckText(b, NewFenceCheck(op.FenceCheck{Look: reporttest.Healthy()}), style)
+			return FenceCheckText(b, diagnosis.NewFenceCheck(op.FenceCheck{Look: reporttest.Healthy()}, nil), style)
 		},
 		"what-if.txt":          ifText(whatIf(withHistory(), whatif.Loss{Node: "a"})),
 		"what-if-bmc-dead.txt": ifText(whatIf(withHistory(), whatif.Loss{Node: "a", BMCDead: true})),
@@ -316,7 +317,7 @@ func TestGolden(t *testing.T) {
 			}
 			return nil
 		},
-		"fence-check.json": asJSON(NewFenceCheck(checked())),
+		"fence-check.json": asJSON(diagnosis.NewFenceCheck(checked(), nil)),
 		"history.txt": func(b *bytes.Buffer) error {
 			return HistoryText(b, NewHistory(events(), "", 0), style)
 		},
@@ -346,7 +347,7 @@ func TestGolden(t *testing.T) {
 
 func TestColorOnTerminalOnly(t *testing.T) {
 	var plain, colour bytes.Buffer
-	status := NewStatus(reporttest.Lost(), nil)
+	status := diagnosis.NewStatus(reporttest.Lost(), nil)
 	if err := StatusText(&plain, status, terminal.Style{}); err != nil {
 		t.Fatal(err)
 	}
@@ -371,28 +372,28 @@ func TestServiceStates(t *testing.T) {
 		svc  core.Service
 		want string
 	}{
-		{"stopped", core.Service{Stopped: true, Blocked: "x"}, StateStopped},
-		{"blocked", core.Service{Blocked: "the image is missing"}, StateBlocked},
-		{"waiting", core.Service{}, StateWaiting},
-		{"starting", core.Service{Grant: &core.Grant{Phase: core.PhaseStarting}}, StateStarting},
-		{"promoted", core.Service{Grant: &core.Grant{Phase: core.PhasePromoted}}, StatePromoted},
-		{"promoted, failed", core.Service{Grant: failed, Failures: []core.Failure{{At: 7, Node: "a", Reason: "volume full"}}}, StatePromoted},
-		{"promoted, failed before", core.Service{Grant: failed, Failures: []core.Failure{{At: 6, Node: "b", Reason: "volume full"}}}, StatePromoted},
-		{"failed", core.Service{Grant: &core.Grant{Phase: core.PhaseFailed}}, StateFailed},
-		{"stopping", core.Service{Grant: &core.Grant{Phase: core.PhaseReleasing}}, StateStopping},
-		{"contained", core.Service{Grant: &core.Grant{Phase: core.PhaseContained}}, StateContained},
-		{"fencing", core.Service{Grant: &core.Grant{Node: "a", BootID: "1", Phase: core.PhaseRunning}}, StateFencing},
-		{"another boot", core.Service{Grant: &core.Grant{Node: "a", BootID: "2", Phase: core.PhaseRunning}}, StateRunning},
+		{"stopped", core.Service{Stopped: true, Blocked: "x"}, diagnosis.StateStopped},
+		{"blocked", core.Service{Blocked: "the image is missing"}, diagnosis.StateBlocked},
+		{"waiting", core.Service{}, diagnosis.StateWaiting},
+		{"starting", core.Service{Grant: &core.Grant{Phase: core.PhaseStarting}}, diagnosis.StateStarting},
+		{"promoted", core.Service{Grant: &core.Grant{Phase: core.PhasePromoted}}, diagnosis.StatePromoted},
+		{"promoted, failed", core.Service{Grant: failed, Failures: []core.Failure{{At: 7, Node: "a", Reason: "volume full"}}}, diagnosis.StatePromoted},
+		{"promoted, failed before", core.Service{Grant: failed, Failures: []core.Failure{{At: 6, Node: "b", Reason: "volume full"}}}, diagnosis.StatePromoted},
+		{"failed", core.Service{Grant: &core.Grant{Phase: core.PhaseFailed}}, diagnosis.StateFailed},
+		{"stopping", core.Service{Grant: &core.Grant{Phase: core.PhaseReleasing}}, diagnosis.StateStopping},
+		{"contained", core.Service{Grant: &core.Grant{Phase: core.PhaseContained}}, diagnosis.StateContained},
+		{"fencing", core.Service{Grant: &core.Grant{Node: "a", BootID: "1", Phase: core.PhaseRunning}}, diagnosis.StateFencing},
+		{"another boot", core.Service{Grant: &core.Grant{Node: "a", BootID: "2", Phase: core.PhaseRunning}}, diagnosis.StateRunning},
 	} {
 		c.svc.Name = "front"
 		snapshot := reporttest.Healthy()
 		snapshot.State.Services = map[core.ServiceName]core.Service{"front": c.svc}
 		snapshot.State.Fences = []core.Fence{{Node: "a", BootID: "1", State: core.FenceRequested}, {Node: "a", BootID: "2", State: core.FenceConfirmed}}
-		status := NewStatus(snapshot, nil)
+		status := diagnosis.NewStatus(snapshot, nil)
 		if got := status.Services[0].State; got != c.want {
 			t.Errorf("%s: state %s, want %s", c.name, got, c.want)
 		}
-		found := slices.ContainsFunc(status.Problems, func(p Problem) bool {
+		found := slices.ContainsFunc(status.Problems, func(p diagnosis.Problem) bool {
 			return strings.Contains(p.Text, "its container does not run: it failed on a: volume full")
 		})
 		if found != (c.name == "promoted, failed") {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
@@ -27,7 +28,7 @@ func TestNodeThatWasShutDownDidNotLosePower(t *testing.T) {
 		s.State.Nodes["b"] = core.Node{Name: "b", BootID: "boot/b", State: core.NodeFenced, LastHeartbeat: silent, Since: silent.Add(time.Second)}
 		s.State.Fences = []core.Fence{{Node: "b", BootID: "boot/b", State: core.FenceConfirmed, Proofs: []core.Proof{{Kind: core.ProofBMCOff, BootID: "boot/b"}}}}
 		s.State.Machines = map[core.NodeName]core.Machine{"b": {Booted: c.booted}}
-		s.State.Tables = map[core.TableName]map[string]core.Row{ShutdownTable.Name: {"b": {Value: "{}", At: silent.Add(-c.announced)}}}
+		s.State.Tables = map[core.TableName]map[string]core.Row{diagnosis.ShutdownTable.Name: {"b": {Value: "{}", At: silent.Add(-c.announced)}}}
 		s.Facts.View.Nodes["b"] = core.NodeView{Live: core.LiveDown, Silent: time.Hour}
 		if got := summary(s); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s", name, got)
@@ -38,13 +39,13 @@ func TestNodeThatWasShutDownDidNotLosePower(t *testing.T) {
 func TestShutdownOfTheHolderIsNotAFailure(t *testing.T) {
 	shutdown := core.Failure{At: reporttest.At(7200), Node: "a", Reason: "stopped: this node shuts down"}
 	crash := core.Failure{At: reporttest.At(7190), Node: "a", Reason: "the container exited"}
-	startingAfter := func(failures ...core.Failure) Status {
+	startingAfter := func(failures ...core.Failure) diagnosis.Status {
 		s := reporttest.Healthy()
 		front := s.State.Services["front"]
 		front.Grant.Phase = core.PhaseStarting
 		front.Failures = failures
 		s.State.Services["front"] = front
-		return NewStatus(s, nil)
+		return diagnosis.NewStatus(s, nil)
 	}
 	if card, hasCard := startingAfter(shutdown).CardOf("front"); hasCard {
 		t.Errorf("a start after a shutdown has the card %+v", card)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -43,7 +44,7 @@ func TestStartInStatus(t *testing.T) {
 		snapshot.State.Spec.Services[0].Probes = frontEnd.Services[0].Probes
 		c.change(&snapshot)
 		var text strings.Builder
-		if err := StatusText(&text, NewStatus(snapshot, nil), terminal.Style{Now: snapshot.Facts.At, Width: 300}); err != nil {
+		if err := StatusText(&text, diagnosis.NewStatus(snapshot, nil), terminal.Style{Now: snapshot.Facts.At, Width: 300}); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(text.String(), c.want) || strings.Contains(text.String(), c.not) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -15,8 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
-func hasProblem(s Status, about, words string) bool {
-	return slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.About == about && strings.Contains(p.Text, words) })
+func hasProblem(s diagnosis.Status, about, words string) bool {
+	return slices.ContainsFunc(s.Problems, func(p diagnosis.Problem) bool { return p.About == about && strings.Contains(p.Text, words) })
 }
 
 // TestServiceStoppedByGuard: an isolated holder reports that its guard has stopped the service,
@@ -26,20 +27,20 @@ func TestServiceStoppedByGuard(t *testing.T) {
 		guard op.Guarded
 		want  string
 	}{
-		"it runs":              {op.Guarded{Epoch: 7, Attempt: 1, Lease: time.Second}, StateRunning},
-		"its guard stopped it": {op.Guarded{Epoch: 7, Attempt: 1, Stopped: true, Lease: -12 * time.Second}, StateWaiting},
-		"an earlier run":       {op.Guarded{Epoch: 6, Attempt: 1, Stopped: true, Lease: -time.Hour}, StateRunning},
-		"an earlier attempt":   {op.Guarded{Epoch: 7, Stopped: true, Lease: -time.Hour}, StateRunning},
+		"it runs":              {op.Guarded{Epoch: 7, Attempt: 1, Lease: time.Second}, diagnosis.StateRunning},
+		"its guard stopped it": {op.Guarded{Epoch: 7, Attempt: 1, Stopped: true, Lease: -12 * time.Second}, diagnosis.StateWaiting},
+		"an earlier run":       {op.Guarded{Epoch: 6, Attempt: 1, Stopped: true, Lease: -time.Hour}, diagnosis.StateRunning},
+		"an earlier attempt":   {op.Guarded{Epoch: 7, Stopped: true, Lease: -time.Hour}, diagnosis.StateRunning},
 	} {
 		snapshot := isolated()
 		snapshot.State.Services["front"].Grant.Run = 1
 		snapshot.Facts.Own = map[core.NodeName]op.Own{snapshot.Facts.Self: {Runs: map[core.ServiceName]core.RunState{"front": core.RunRunning}}}
 		snapshot.Facts.Guarded = map[core.ServiceName]op.Guarded{"front": c.guard}
-		s := NewStatus(snapshot, nil)
+		s := diagnosis.NewStatus(snapshot, nil)
 		if got := s.Services[0]; got.State != c.want {
 			t.Errorf("%s: %s (%s)", name, got.State, got.Reason)
 		}
-		if stopped := c.want != StateRunning; hasProblem(s, "service front", "no leader renewed its lease") != stopped {
+		if stopped := c.want != diagnosis.StateRunning; hasProblem(s, "service front", "no leader renewed its lease") != stopped {
 			t.Errorf("%s: %+v", name, s.Problems)
 		} else if stopped && s.Services[0].Since != "2026-03-14T03:04:48Z" {
 			t.Errorf("%s: since %s", name, s.Services[0].Since)
@@ -55,7 +56,7 @@ func TestStatusWhileStarting(t *testing.T) {
 		snapshot := reporttest.Healthy()
 		snapshot.State.Services["front"].Grant.Phase = phase
 		var b bytes.Buffer
-		if err := StatusText(&b, NewStatus(snapshot, nil), terminal.Style{}); err != nil || !strings.Contains(b.String(), want) {
+		if err := StatusText(&b, diagnosis.NewStatus(snapshot, nil), terminal.Style{}); err != nil || !strings.Contains(b.String(), want) {
 			t.Errorf("%s: %v\n%s", phase, err, b.String())
 		}
 	}
@@ -64,10 +65,10 @@ func TestStatusWhileStarting(t *testing.T) {
 // TestRestartedDaemonWithoutLeader: a service of which nothing is left on the node does not count
 // as running.
 func TestRestartedDaemonWithoutLeader(t *testing.T) {
-	for want, guard := range map[string]map[core.ServiceName]op.Guarded{StateWaiting: {}, StateRunning: nil} {
+	for want, guard := range map[string]map[core.ServiceName]op.Guarded{diagnosis.StateWaiting: {}, diagnosis.StateRunning: nil} {
 		snapshot := isolated()
 		snapshot.Facts.Own, snapshot.Facts.Guarded = nil, guard
-		if got := NewStatus(snapshot, nil).Services[0]; got.State != want {
+		if got := diagnosis.NewStatus(snapshot, nil).Services[0]; got.State != want {
 			t.Errorf("guard says %v: %s", guard, got.State)
 		}
 	}
@@ -78,7 +79,7 @@ func TestStateOfSilentHolder(t *testing.T) {
 	snapshot := reporttest.Healthy()
 	snapshot.Facts.View.Nodes["a"] = core.NodeView{Live: core.LiveSuspect, Silent: 1500 * time.Millisecond}
 	var b bytes.Buffer
-	if err := StatusText(&b, NewStatus(snapshot, nil), terminal.Style{Now: reporttest.StartTime}); err != nil || !strings.Contains(b.String(), "running?") {
+	if err := StatusText(&b, diagnosis.NewStatus(snapshot, nil), terminal.Style{Now: reporttest.StartTime}); err != nil || !strings.Contains(b.String(), "running?") {
 		t.Errorf("%v\n%s", err, b.String())
 	}
 }
@@ -100,7 +101,7 @@ func TestLinkAddressMismatch(t *testing.T) {
 	} {
 		snapshot := reporttest.Healthy()
 		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": {Links: c.uses}}
-		s := NewStatus(snapshot, nil)
+		s := diagnosis.NewStatus(snapshot, nil)
 		if got := s.Nodes[0].LinksText(); got[:1] != string(rune('0'+c.up)) {
 			t.Errorf("%s: %s are up", name, got)
 		}
@@ -122,14 +123,14 @@ func TestProblemOrder(t *testing.T) {
 	snapshot.State.Nodes["b"] = b
 	snapshot.Facts.View.Nodes["b"] = core.NodeView{Live: core.LiveDown, Silent: time.Minute}
 	var about []string
-	for _, p := range NewStatus(snapshot, nil).Problems {
+	for _, p := range diagnosis.NewStatus(snapshot, nil).Problems {
 		about = append(about, p.About)
 	}
 	if want := []string{"service zoo", "node b", "service front", "node a"}; !slices.Equal(slices.Compact(about), want) {
 		t.Errorf("%v, want %v", about, want)
 	}
 	snapshot.Facts.Quorum = false
-	if first := NewStatus(snapshot, nil).Problems[0]; first.About != "cluster" {
+	if first := diagnosis.NewStatus(snapshot, nil).Problems[0]; first.About != "cluster" {
 		t.Errorf("without a quorum the first problem is %+v", first)
 	}
 }
@@ -139,7 +140,7 @@ func TestProblemOrder(t *testing.T) {
 func TestRemovedServiceIsHidden(t *testing.T) {
 	snapshot := withHistory()
 	snapshot.State.Services["old"] = core.Service{Name: "old", Epoch: 3}
-	s := NewStatus(snapshot, nil)
+	s := diagnosis.NewStatus(snapshot, nil)
 	if len(s.Services) != 1 || len(s.Problems) != 0 {
 		t.Errorf("%+v %+v", s.Services, s.Problems)
 	}
@@ -148,7 +149,7 @@ func TestRemovedServiceIsHidden(t *testing.T) {
 	}
 	g := core.Grant{Node: "a", BootID: "boot/a", Phase: core.PhaseRunning}
 	snapshot.State.Services["old"] = core.Service{Name: "old", Epoch: 3, Grant: &g}
-	if s := NewStatus(snapshot, nil); len(s.Services) != 2 {
+	if s := diagnosis.NewStatus(snapshot, nil); len(s.Services) != 2 {
 		t.Errorf("one that still runs is not shown: %+v", s.Services)
 	}
 }
@@ -156,10 +157,10 @@ func TestRemovedServiceIsHidden(t *testing.T) {
 // TestFenceOfOtherService: the fence of one service does not change the state of another one on the
 // same node.
 func TestFenceOfOtherService(t *testing.T) {
-	for target, want := range map[core.ServiceName]string{"front": StateFencing, "both": StateRunning} {
+	for target, want := range map[core.ServiceName]string{"front": diagnosis.StateFencing, "both": diagnosis.StateRunning} {
 		snapshot := reporttest.Healthy()
 		snapshot.State.Fences = []core.Fence{{ID: 40, Attempt: 1, Node: "a", BootID: "boot/a", State: core.FenceRequested, Targets: []core.Target{{Service: target, Epoch: 7}}}}
-		if got := NewStatus(snapshot, nil).Services[0]; got.State != want {
+		if got := diagnosis.NewStatus(snapshot, nil).Services[0]; got.State != want {
 			t.Errorf("%s is being cut off: front is %s", target, got.State)
 		}
 	}
@@ -173,7 +174,7 @@ func TestOldFailureIsHidden(t *testing.T) {
 		svc := core.Service{Name: "front", Epoch: 8, Failures: []core.Failure{{At: reporttest.At(40), Node: "a", Reason: "volume full"}}}
 		for _, svc.Grant = range []*core.Grant{nil, {Node: "b", Phase: core.PhaseStarting}} {
 			snapshot.State.Services["front"] = svc
-			s := NewStatus(snapshot, nil)
+			s := diagnosis.NewStatus(snapshot, nil)
 			if got := s.Services[0].Reason; got != want || hasProblem(s, "service front", "volume full") != (want != "") {
 				t.Errorf("%s since, %s: %q, %+v", kind, s.Services[0].State, got, s.Problems)
 			}
@@ -195,16 +196,16 @@ func TestSharedGUID(t *testing.T) {
 		snapshot := reporttest.Healthy()
 		snapshot.Facts.View.Nodes["w"].Report.BMCIdentities = map[core.NodeName]core.Identity{"a": {GUID: c.a}, "b": {GUID: c.b}}
 		advised := 0
-		for _, p := range NewStatus(snapshot, nil).Problems {
+		for _, p := range diagnosis.NewStatus(snapshot, nil).Problems {
 			if p.Kind == "identity" && strings.Contains(p.Next, c.want) {
 				advised++
 			}
 		}
 		if advised != 2 {
-			t.Errorf("%s: %+v", name, NewStatus(snapshot, nil).Problems)
+			t.Errorf("%s: %+v", name, diagnosis.NewStatus(snapshot, nil).Problems)
 		}
 		var b bytes.Buffer
-		if err := FenceCheckText(&b, NewFenceCheck(op.FenceCheck{Look: snapshot}), terminal.Style{Width: 400}); err != nil || !strings.Contains(b.String(), c.want) {
+		if err := FenceCheckText(&b, diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil), terminal.Style{Width: 400}); err != nil || !strings.Contains(b.String(), c.want) {
 			t.Errorf("%s: %v\n%s", name, err, b.String())
 		}
 	}
@@ -219,7 +220,7 @@ func TestTimeZones(t *testing.T) {
 	f := NewFences(fenced())
 	h := NewHistory(events(), "", 0)
 	for _, err := range []error{
-		FenceText(&fence, f.Fences[0], terminal.Style{}), HistoryText(&history, h, terminal.Style{}), explainText(&explain, h, core.Spec{}, 37, terminal.Style{}), StatusText(&status, NewStatus(reporttest.Healthy(), nil), terminal.Style{}),
+		FenceText(&fence, f.Fences[0], terminal.Style{}), HistoryText(&history, h, terminal.Style{}), explainText(&explain, h, core.Spec{}, 37, terminal.Style{}), StatusText(&status, diagnosis.NewStatus(reporttest.Healthy(), nil), terminal.Style{}),
 	} {
 		if err != nil {
 			t.Fatal(err)
@@ -277,7 +278,7 @@ func TestBMCNotTried(t *testing.T) {
 				"n2": {Live: core.LiveOnline, Daemon: true, Report: &core.Report{BMCs: tried}},
 			}}},
 		}
-		if got := NewStatus(snapshot, nil).Nodes[0].BMC; got != name {
+		if got := diagnosis.NewStatus(snapshot, nil).Nodes[0].BMC; got != name {
 			t.Errorf("%v: BMC is %q, not %q", tried, got, name)
 		}
 	}

@@ -46,7 +46,7 @@ func layouts(cards int) []layout {
 
 // StatusText writes a Status as text: what is wrong and what to do, then the services and the nodes. If the
 // style limits the lines, the least important parts are left out.
-func StatusText(w io.Writer, s Status, style terminal.Style) error {
+func StatusText(w io.Writer, s diagnosis.Status, style terminal.Style) error {
 	s = s.Sorted()
 	if style.Lines == 0 {
 		return printStatus(s, style, layout{}).Print(w)
@@ -61,7 +61,7 @@ func StatusText(w io.Writer, s Status, style terminal.Style) error {
 	return p.Print(w)
 }
 
-func printStatus(s Status, style terminal.Style, l layout) *terminal.Printer {
+func printStatus(s diagnosis.Status, style terminal.Style, l layout) *terminal.Printer {
 	p := &terminal.Printer{Style: style}
 	printHead(p, s)
 	printCards(p, s, l)
@@ -79,7 +79,7 @@ func printStatus(s Status, style terminal.Style, l layout) *terminal.Printer {
 			p.Paragraph(&section)
 		}
 	}
-	hasDetails := slices.ContainsFunc(s.Cards, func(c Card) bool { return len(c.Details) > 0 })
+	hasDetails := slices.ContainsFunc(s.Cards, func(c diagnosis.Card) bool { return len(c.Details) > 0 })
 	if l.step > stepNoDetails || (l.step == stepNoDetails && hasDetails) {
 		p.Line("\n%s", terminal.Dim.Paint("`keepone status --all` shows the details."))
 	}
@@ -112,7 +112,7 @@ func printRows(p *terminal.Printer, t terminal.Table, fine func(row int) bool, c
 }
 
 // ServicesText writes only the services of a Status.
-func ServicesText(w io.Writer, s Status, style terminal.Style) error {
+func ServicesText(w io.Writer, s diagnosis.Status, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	if s.Cluster == "" {
 		printHead(&p, s)
@@ -122,7 +122,7 @@ func ServicesText(w io.Writer, s Status, style terminal.Style) error {
 }
 
 // NodesText writes only the nodes of a Status.
-func NodesText(w io.Writer, s Status, style terminal.Style) error {
+func NodesText(w io.Writer, s diagnosis.Status, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	if s.Cluster == "" {
 		printHead(&p, s)
@@ -131,7 +131,7 @@ func NodesText(w io.Writer, s Status, style terminal.Style) error {
 	return p.Print(w)
 }
 
-func printHead(p *terminal.Printer, s Status) {
+func printHead(p *terminal.Printer, s diagnosis.Status) {
 	if s.Cluster == "" {
 		p.Wrap("", "", terminal.Yellow.Paint("This node does not have the cluster's state yet:")+" keeponed has just started, or waits for the other nodes.", 0)
 		return
@@ -158,7 +158,7 @@ func printHead(p *terminal.Printer, s Status) {
 	}
 }
 
-func printServices(p *terminal.Printer, status Status, l layout) {
+func printServices(p *terminal.Printer, status diagnosis.Status, l layout) {
 	if status.Cluster == "" {
 		return // not known yet
 	}
@@ -172,7 +172,7 @@ func printServices(p *terminal.Printer, status Status, l layout) {
 	for _, s := range status.Services {
 		t = append(t, []string{
 			terminal.Bold.Paint(s.Name),
-			stateCell(s.State, status.Seen.FromLeader && !(s.HolderSilent && s.State == StateRunning) || s.Holder == status.Seen.By),
+			stateCell(s.State, status.Seen.FromLeader && !(s.HolderSilent && s.State == diagnosis.StateRunning) || s.Holder == status.Seen.By),
 			terminal.Dash(s.Holder),
 			p.Style.Ago(s.Since),
 			fmt.Sprint(s.Epoch),
@@ -180,7 +180,9 @@ func printServices(p *terminal.Printer, status Status, l layout) {
 			nextCell(s.Next, l),
 		})
 	}
-	printRows(p, t, func(i int) bool { return status.Services[i].State == StateRunning && !status.Services[i].HolderSilent }, "%d of %d services are running.", l, "EPOCH", "ADDRESS")
+	printRows(p, t, func(i int) bool {
+		return status.Services[i].State == diagnosis.StateRunning && !status.Services[i].HolderSilent
+	}, "%d of %d services are running.", l, "EPOCH", "ADDRESS")
 	if l.step >= stepNoRemarks {
 		return
 	}
@@ -191,7 +193,7 @@ func printServices(p *terminal.Printer, status Status, l layout) {
 				f.PrintService(p, s)
 			}
 		}
-		if c := s.Cache; c != nil && c.State == CacheWorking {
+		if c := s.Cache; c != nil && c.State == diagnosis.CacheWorking {
 			p.Wrap("", "  ", fmt.Sprintf("Cache of %s on %s: %.0f%% of the reads, %d of %d MiB used.", s.Name, s.Holder, 100*c.HitRate, c.Used>>20, c.Size>>20), 0)
 		}
 	}
@@ -216,20 +218,20 @@ func stateCell(text string, certain bool) string {
 
 func stateColor(state string) terminal.Color {
 	switch state {
-	case StateRunning, "online":
+	case diagnosis.StateRunning, "online":
 		return terminal.Green
-	case StateStarting, StatePromoted, StateStopping, StateWaiting, StateStopped, "suspect", "new":
+	case diagnosis.StateStarting, diagnosis.StatePromoted, diagnosis.StateStopping, diagnosis.StateWaiting, diagnosis.StateStopped, "suspect", "new":
 		return terminal.Yellow
 	}
 	return terminal.Red
 }
 
-func printNodes(p *terminal.Printer, status Status, l layout) {
+func printNodes(p *terminal.Printer, status diagnosis.Status, l layout) {
 	if len(status.Nodes) == 0 {
 		return
 	}
 	t := terminal.Table{{"NODE", "STATE", "FOR", "HEARTBEAT", "LINKS", "BMC", "STORAGE", ""}}
-	watchdogs := slices.ContainsFunc(status.Nodes, func(n Node) bool { return n.Watchdog > 0 })
+	watchdogs := slices.ContainsFunc(status.Nodes, func(n diagnosis.Node) bool { return n.Watchdog > 0 })
 	if watchdogs {
 		t[0] = slices.Insert(t[0], len(t[0])-1, "WATCHDOG")
 	}
@@ -253,14 +255,14 @@ func printNodes(p *terminal.Printer, status Status, l layout) {
 	printRows(p, t, fine, "%d of %d nodes are fine.", l, "WATCHDOG", "FOR", "LINKS")
 }
 
-func watchdogCell(n Node) string {
+func watchdogCell(n diagnosis.Node) string {
 	if n.Watchdog == 0 {
 		return terminal.Yellow.Paint("not armed")
 	}
 	return terminal.Duration(n.Watchdog)
 }
 
-func lastHeardText(n Node) string {
+func lastHeardText(n diagnosis.Node) string {
 	if n.State == "new" {
 		return "never"
 	}
@@ -278,7 +280,7 @@ func okOrProblemCell(text string, good ...string) string {
 	return terminal.Red.Paint("problem")
 }
 
-func storageCell(n Node) string {
+func storageCell(n diagnosis.Node) string {
 	if n.Witness {
 		return "-"
 	}
@@ -297,7 +299,7 @@ func storageCell(n Node) string {
 	return terminal.Red.Paint("not ready")
 }
 
-func remarks(n Node) string {
+func remarks(n diagnosis.Node) string {
 	var list []string
 	if n.Witness {
 		list = append(list, "witness")
@@ -309,7 +311,7 @@ func remarks(n Node) string {
 }
 
 // printRunning writes the requests and operations that have not finished.
-func printRunning(p *terminal.Printer, s Status) {
+func printRunning(p *terminal.Printer, s diagnosis.Status) {
 	for _, r := range s.Requests {
 		p.Wrap("", "  ", fmt.Sprintf("Running: request %d, %s, from %s: %s", r.ID, r.What, r.By, terminal.Dash(r.Now)), 0)
 	}
@@ -322,7 +324,7 @@ func printRunning(p *terminal.Printer, s Status) {
 const failoverShown = 24 * time.Hour
 
 // printStart writes what a starting service waits for, or the times of a recent failover.
-func printStart(p *terminal.Printer, s Service, now time.Time) {
+func printStart(p *terminal.Printer, s diagnosis.Service, now time.Time) {
 	switch last := s.LastStart; {
 	case s.Booting:
 		p.Wrap("", "  ", fmt.Sprintf("The container of %s runs on %s. Waiting for %s to start in it.", s.Name, s.Holder, s.Software), 0)
@@ -336,7 +338,7 @@ func printStart(p *terminal.Printer, s Service, now time.Time) {
 }
 
 // addressCell returns a service's addresses and VLAN for the table of the status.
-func addressCell(s Service) string {
+func addressCell(s diagnosis.Service) string {
 	text := terminal.Dash(strings.Join(s.Addresses, " "))
 	if s.VLAN != 0 {
 		text += fmt.Sprintf(" (VLAN %d)", s.VLAN)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -27,25 +28,25 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 	backfill := map[core.NodeName]ceph.Recovery{"b": {Never: "pool rbd is backfilling"}}
 	for name, c := range map[string]struct {
 		change  func(*op.Snapshot)
-		want    ToleranceAnswer
+		want    diagnosis.ToleranceAnswer
 		says    string
 		problem string // its kind
 	}{
-		"healthy":                     {func(*op.Snapshot) {}, ToleranceYes, "would survive the loss of any one machine", ""},
-		"a node has not joined":       {withoutWitness, ToleranceNo, "would not survive the loss of a or b", "unjoined"},
-		"a member has no vote":        {func(s *op.Snapshot) { s.Facts.View.Voters = []core.NodeName{"a", "b"} }, ToleranceNo, "a or b", KindTolerance},
-		"only the BMC counts":         {func(s *op.Snapshot) { s.State.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff} }, ToleranceYes, "only if its BMC", ""},
-		"Ceph needs a node":           {withCeph(op.CephOutlook{Recoveries: backfill, At: now, Expires: now}), ToleranceNo, "the loss of b", KindTolerance},
-		"Ceph was read before a boot": {withCeph(op.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{"b": {}}, Expires: now}), ToleranceUnknown, "not been checked", ""},
-		"Ceph was read long ago":      {withCeph(op.CephOutlook{}), ToleranceUnknown, "not been checked", ""},
-		"Ceph does not respond":       {withCeph(op.CephOutlook{Problem: "timeout", Expires: now}), ToleranceUnknown, "timeout", ""},
-		"maintenance mode":            {func(s *op.Snapshot) { s.State.Maintenance = core.Maintenance{On: true, End: 2 * now} }, ToleranceNo, "the loss of a", ""},
+		"healthy":                     {func(*op.Snapshot) {}, diagnosis.ToleranceYes, "would survive the loss of any one machine", ""},
+		"a node has not joined":       {withoutWitness, diagnosis.ToleranceNo, "would not survive the loss of a or b", "unjoined"},
+		"a member has no vote":        {func(s *op.Snapshot) { s.Facts.View.Voters = []core.NodeName{"a", "b"} }, diagnosis.ToleranceNo, "a or b", diagnosis.KindTolerance},
+		"only the BMC counts":         {func(s *op.Snapshot) { s.State.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff} }, diagnosis.ToleranceYes, "only if its BMC", ""},
+		"Ceph needs a node":           {withCeph(op.CephOutlook{Recoveries: backfill, At: now, Expires: now}), diagnosis.ToleranceNo, "the loss of b", diagnosis.KindTolerance},
+		"Ceph was read before a boot": {withCeph(op.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{"b": {}}, Expires: now}), diagnosis.ToleranceUnknown, "not been checked", ""},
+		"Ceph was read long ago":      {withCeph(op.CephOutlook{}), diagnosis.ToleranceUnknown, "not been checked", ""},
+		"Ceph does not respond":       {withCeph(op.CephOutlook{Problem: "timeout", Expires: now}), diagnosis.ToleranceUnknown, "timeout", ""},
+		"maintenance mode":            {func(s *op.Snapshot) { s.State.Maintenance = core.Maintenance{On: true, End: 2 * now} }, diagnosis.ToleranceNo, "the loss of a", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			snapshot := reporttest.Healthy()
 			snapshot.Facts.Now = now
 			c.change(&snapshot)
-			status := NewStatus(snapshot, nil)
+			status := diagnosis.NewStatus(snapshot, nil)
 			if got := status.Tolerance; got.Answer != c.want || !strings.Contains(got.Text(), c.says) {
 				t.Errorf("got %s (%s), want %s (%s)", got.Answer, got.Text(), c.want, c.says)
 			}
@@ -58,16 +59,16 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 			}
 			var doctor bytes.Buffer
 			examined := NewDoctorReport(op.Doctor{Checks: ToleranceChecks(status.Tolerance)})
-			if passes := examined.Bad == 0; passes != (c.want == ToleranceYes) {
+			if passes := examined.Bad == 0; passes != (c.want == diagnosis.ToleranceYes) {
 				t.Errorf("doctor counts %d failed checks", examined.Bad)
 			}
 			if err := DoctorText(&doctor, examined, terminal.Style{}); err != nil {
 				t.Fatal(err)
 			}
-			if isContent := strings.HasPrefix(doctor.String(), "Everything"); isContent != (c.want == ToleranceYes) {
+			if isContent := strings.HasPrefix(doctor.String(), "Everything"); isContent != (c.want == diagnosis.ToleranceYes) {
 				t.Errorf("doctor says: %s", &doctor)
 			}
-			if got := NewFenceCheck(op.FenceCheck{Look: snapshot}).Tolerance.Answer; got != c.want {
+			if got := diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil).Tolerance.Answer; got != c.want {
 				t.Errorf("the fence check says %s", got)
 			}
 		})
@@ -77,15 +78,15 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 func TestNodeThatHasNotJoinedFailsTheFenceCheckAndAlerts(t *testing.T) {
 	snapshot := reporttest.Healthy()
 	withoutWitness(&snapshot)
-	if !NewFenceCheck(op.FenceCheck{Look: snapshot}).HasFailed() {
+	if !diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil).HasFailed() {
 		t.Error("the fence check passes")
 	}
-	var found Problems
-	status := NewStatus(snapshot, nil)
+	var found diagnosis.Problems
+	status := diagnosis.NewStatus(snapshot, nil)
 	for _, alert := range status.Alerts() {
 		alert.Check(snapshot, status, &found)
 	}
-	if got := len(found[RankAtRisk]); got != 1 {
+	if got := len(found[diagnosis.RankAtRisk]); got != 1 {
 		t.Errorf("got %d alerts, want 1", got)
 	}
 }
@@ -95,7 +96,7 @@ func TestWaitingIsAdvisedOnlyIfAVoteCanBeHandedOver(t *testing.T) {
 	snapshot.Facts.View.Voters = []core.NodeName{"a", "b"}
 	expectAdvice := func(beginning string) {
 		t.Helper()
-		if gaps := NewStatus(snapshot, nil).Tolerance.Gaps; len(gaps) != 1 || !strings.HasPrefix(gaps[0].Advice, beginning) {
+		if gaps := diagnosis.NewStatus(snapshot, nil).Tolerance.Gaps; len(gaps) != 1 || !strings.HasPrefix(gaps[0].Advice, beginning) {
 			t.Errorf("got %+v, want the advice %q", gaps, beginning)
 		}
 	}
@@ -113,7 +114,7 @@ func TestVotersThatDoNotReachEachOtherAreNoQuorum(t *testing.T) {
 	view.Self = "a"
 	view.Nodes["b"].Report.HeartbeatsFrom = []core.NodeName{"a", "b"}
 	view.Nodes["w"].Report.HeartbeatsFrom = []core.NodeName{"a", "w"}
-	gaps := NewStatus(snapshot, nil).Tolerance.Gaps
+	gaps := diagnosis.NewStatus(snapshot, nil).Tolerance.Gaps
 	if len(gaps) != 1 || strings.Join(gaps[0].Machines, " ") != "a" || !strings.HasPrefix(gaps[0].Advice, "repair their links") {
 		t.Errorf("got %+v, want only the loss of a, with advice about the links", gaps)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
@@ -54,7 +55,7 @@ func TestNetworkProblems(t *testing.T) {
 		"holder's VLAN":  {linked(otherNetwork, uplinkGood), "service front", "its gateway has never responded to a, but responds to other nodes", "`keepone switchover front`"},
 		"the address":    {linked(uplinkGood, unreached), "service front", "no other node reaches its address 10.0.2.10, although a has its network", "`keepone switchover front`"},
 	} {
-		problems := slices.DeleteFunc(NewStatus(row.snapshot, nil).Problems, func(p Problem) bool {
+		problems := slices.DeleteFunc(diagnosis.NewStatus(row.snapshot, nil).Problems, func(p diagnosis.Problem) bool {
 			return !strings.Contains(p.Text, "network") && !strings.Contains(p.Text, "reaches") && !strings.Contains(p.Text, "gateway")
 		})
 		switch {

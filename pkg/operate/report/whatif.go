@@ -39,8 +39,8 @@ type WhatIf struct {
 	Unplugged *WhatIfUnplugged `json:"unplugged,omitempty"`
 	// the time that the machine would get if it only fell silent. Missing if keepone does not fence it for VMs, or if Pacemaker
 	// or a fencing policy would not wait
-	IfSilent *Verdict `json:"ifSilent,omitempty"`
-	Extra    op.Extra `json:"-"`
+	IfSilent *diagnosis.Verdict `json:"ifSilent,omitempty"`
+	Extra    op.Extra           `json:"-"`
 }
 
 // plainWhatIf is the same type without its methods.
@@ -86,7 +86,7 @@ type WhatIfStep struct {
 }
 
 // NewWhatIf returns the prediction for a loss, based on a daemon's snapshot.
-func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf, error) {
+func NewWhatIf(snapshot op.Snapshot, features []diagnosis.Feature, q whatif.Loss) (WhatIf, error) {
 	q.ManagerExcludes = diagnosis.ExcludedNodes(snapshot, features)
 	q.Manager = snapshot.Facts.Forecast
 	a, err := whatif.Predict(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, q)
@@ -94,7 +94,7 @@ func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf,
 		return WhatIf{}, fmt.Errorf("what if %s were lost: %w", q.Node, err)
 	}
 	out := WhatIf{
-		Schema: Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, ByOutlets: a.ByOutlets, Leader: string(a.Leader), Election: Seconds(a.Election),
+		Schema: diagnosis.Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, ByOutlets: a.ByOutlets, Leader: string(a.Leader), Election: diagnosis.Seconds(a.Election),
 		NoAction: a.Halted, State: string(a.NodeState), Services: []WhatIfService{}, Steps: []WhatIfStep{},
 		Ceph: append([]string{}, q.Ceph.Lost...), IfSilent: diagnosis.IfSilent(snapshot, q.Node),
 	}
@@ -104,13 +104,13 @@ func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf,
 	for _, s := range a.Steps {
 		e := s.Event
 		e.Phases = nil // the service's entry contains the phases
-		out.Steps = append(out.Steps, WhatIfStep{Seconds(s.After), string(e.Kind), event.Line(e)})
+		out.Steps = append(out.Steps, WhatIfStep{diagnosis.Seconds(s.After), string(e.Kind), event.Line(e)})
 	}
 	return out, nil
 }
 
 // NewWhatIfWithUnplugged is NewWhatIf with a second prediction for a pulled plug, unless q rules out all fence devices.
-func NewWhatIfWithUnplugged(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf, error) {
+func NewWhatIfWithUnplugged(snapshot op.Snapshot, features []diagnosis.Feature, q whatif.Loss) (WhatIf, error) {
 	out, err := NewWhatIf(snapshot, features, q)
 	if err != nil || q.BMCDead {
 		return out, err
@@ -133,7 +133,7 @@ func whatIfService(s core.State, o whatif.Outcome) WhatIfService {
 		out.Phases = newEvent(core.Event{Phases: &o.Phases}).Phases
 	}
 	if o.Running {
-		out.CephWait = Seconds(o.CephWait)
+		out.CephWait = diagnosis.Seconds(o.CephWait)
 	}
 	for _, name := range o.Candidates {
 		out.Next = append(out.Next, string(name))

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // longestMute limits the duration of a mute, so that a problem is not forgotten.
@@ -30,7 +30,7 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) er
 		return op.Answer{}, api.Refuse("a problem can be muted for up to 30 days: --for 12h")
 	}
 	facts := s.Facts(ctx)
-	status := report.NewStatus(op.Snapshot{State: s.AwaitState(ctx, facts.StateTime), Facts: facts}, s.Views)
+	status := diagnosis.NewStatus(op.Snapshot{State: s.AwaitState(ctx, facts.StateTime), Facts: facts}, s.Views)
 	if err := checkMute(status, ask.ID); err != nil {
 		return op.Answer{}, err
 	}
@@ -38,7 +38,7 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) er
 	critical := card.Severity == core.SeverityCritical
 	s.removeEndedMutes(ctx)
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
-		put, err := report.MuteTable.Put(state, ask.ID, report.StoredMute{For: ask.For, By: by, Critical: critical})
+		put, err := diagnosis.MuteTable.Put(state, ask.ID, diagnosis.StoredMute{For: ask.For, By: by, Critical: critical})
 		put.EventKind, put.Reason = core.EventConfig, fmt.Sprintf("%s muted for %s by %s", ask.ID, terminal.Duration(ask.For.Seconds()), by)
 		return put, err
 	})
@@ -50,14 +50,14 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) er
 }
 
 // checkMute returns an error if the status does not show the ID, or if its card can't be muted.
-func checkMute(status report.Status, id string) error {
+func checkMute(status diagnosis.Status, id string) error {
 	var ids []string
 	for _, card := range status.Cards {
 		if card.CanBeMuted() {
 			ids = append(ids, card.ID)
 		}
 	}
-	hasKind := slices.ContainsFunc(status.Cards, func(c report.Card) bool {
+	hasKind := slices.ContainsFunc(status.Cards, func(c diagnosis.Card) bool {
 		return c.Severity != core.SeverityCritical && strings.HasPrefix(c.ID, id+"/")
 	})
 	switch card, has := status.Card(id); {
@@ -75,7 +75,7 @@ func (s *Server) unmute(ctx context.Context, id, by string) (op.Answer, error) {
 	answer := op.Answer{State: core.RequestDone}
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		var muted []string
-		for key := range report.Mutes(state, s.Cluster.Now()) {
+		for key := range diagnosis.Mutes(state, s.Cluster.Now()) {
 			muted = append(muted, key)
 		}
 		if !slices.Contains(muted, id) && len(muted) > 0 {
@@ -85,7 +85,7 @@ func (s *Server) unmute(ctx context.Context, id, by string) (op.Answer, error) {
 		if answer.Same {
 			return nil, nil
 		}
-		remove := report.MuteTable.Remove(state, id)
+		remove := diagnosis.MuteTable.Remove(state, id)
 		remove.EventKind, remove.Reason = core.EventConfig, fmt.Sprintf("%s unmuted by %s", id, by)
 		return remove, nil
 	})
@@ -99,9 +99,9 @@ func (s *Server) unmute(ctx context.Context, id, by string) (op.Answer, error) {
 // removeEndedMutes deletes expired mutes to keep the table small. A remaining row is harmless.
 func (s *Server) removeEndedMutes(ctx context.Context) {
 	state := s.Cluster.State()
-	current := report.Mutes(&state, s.Cluster.Now())
-	for id := range report.MuteTable.All(&state) {
-		if _, holds := current[id]; !holds && s.Commit(ctx, report.MuteTable.Remove(&state, id)) != nil {
+	current := diagnosis.Mutes(&state, s.Cluster.Now())
+	for id := range diagnosis.MuteTable.All(&state) {
+		if _, holds := current[id]; !holds && s.Commit(ctx, diagnosis.MuteTable.Remove(&state, id)) != nil {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"io"
 	"path/filepath"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
@@ -32,7 +33,7 @@ func runAppArmor(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}()
 	result, err := prepareProfiles(ctx, apparmor.Local(), job)
 	if err != nil {
-		result.Failure = worker.AsFailure(err)
+		result.Failure = fault.AsFailure(err)
 	}
 	return json.NewEncoder(stdout).Encode(result)
 }

@@ -7,8 +7,8 @@ import (
 	"context"
 	"io"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -22,7 +22,7 @@ type backend interface {
 	openBackupSource(job volume.BackupJob) (backupSource, error)
 	// runClone clones the snapshot or restores the backup of a rehearsal, and keeps its container running
 	// until ctx is done.
-	runClone(ctx context.Context, r clone, v worker.Volume) error
+	runClone(ctx context.Context, r clone, v storage.Volume) error
 	// removeClone removes the volume of a rehearsal, if there is one.
 	removeClone(ctx context.Context, r clone) error
 }

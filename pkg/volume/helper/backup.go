@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/drive/restic"
@@ -52,9 +54,9 @@ func runBackup(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	switch {
 	case errors.Is(err, errHung): // the next backup removes the snapshot
 		text := fmt.Sprintf("the backup to %s has made no progress for %s: check that its share responds on this node", h.job.Place, hangTimeout)
-		return json.NewEncoder(stdout).Encode(volume.BackupNews{Failure: &worker.Failure{Code: worker.CodeBackupTarget, Message: text}})
+		return json.NewEncoder(stdout).Encode(volume.BackupNews{Failure: &fault.Failure{Code: fault.CodeBackupTarget, Message: text}})
 	case err != nil:
-		last := volume.BackupNews{Failure: worker.AsFailure(err), Health: h.health}
+		last := volume.BackupNews{Failure: fault.AsFailure(err), Health: h.health}
 		if h.taken != "" {
 			last.Remove = []string{h.taken}
 		}
@@ -154,7 +156,7 @@ func (h *backupHelper) run(ctx context.Context) error {
 }
 
 // cephClient returns the client for Ceph's programs.
-func cephClient(c worker.Ceph) cephcli.Client {
+func cephClient(c storage.Ceph) cephcli.Client {
 	return cephcli.Client{Conf: c.Conf, Keyring: c.Keyring, User: c.User, MonitorsFile: c.Monitors}
 }
 
@@ -243,7 +245,7 @@ func (h *backupHelper) expire(ctx context.Context, dir backup.Store, expired []b
 
 // explain returns the Failure for an error of the directory. Errors of Ceph stay as they are.
 func (h *backupHelper) explain(err error) error {
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if errors.As(err, &failure) || errors.Is(err, cephcli.ErrDenied) || errors.Is(err, cephcli.ErrSilent) {
 		return err
 	}
@@ -255,5 +257,5 @@ func (h *backupHelper) explain(err error) error {
 		text = fmt.Sprintf("%s is not used, because %v. Choose another destination. If this one should continue with the present cluster and volume, "+
 			"run `keepone volume backup %s --claim` with it once", h.job.Place, err, h.job.Service)
 	}
-	return &worker.Failure{Code: worker.CodeBackupTarget, Message: text}
+	return &fault.Failure{Code: fault.CodeBackupTarget, Message: text}
 }

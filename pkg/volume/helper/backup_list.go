@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"io"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -27,7 +28,7 @@ func runBackupList(ctx context.Context, stdin io.Reader, stdout io.Writer) error
 	}
 	result := volume.ListResult{List: volume.NewBackupList([]backup.List{list})}
 	if err != nil {
-		result.Failure = &worker.Failure{Code: worker.CodeBackupTarget, Message: place.Explain(job.Place, err)}
+		result.Failure = &fault.Failure{Code: fault.CodeBackupTarget, Message: place.Explain(job.Place, err)}
 	}
 	return json.NewEncoder(stdout).Encode(result)
 }

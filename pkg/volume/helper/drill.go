@@ -9,16 +9,17 @@ import (
 	"io"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
 // restoreNewest restores the newest backup into an image of the rehearsal. It does not fall back to an older
 // backup if that is damaged. Whatever remains after an error is removed like a clone.
-func (r clone) restoreNewest(ctx context.Context, control *rbd.Conn, v worker.Volume) (*rehearsal.Restored, error) {
+func (r clone) restoreNewest(ctx context.Context, control *rbd.Conn, v storage.Volume) (*rehearsal.Restored, error) {
 	began := time.Now()
 	from, chain, err := r.newestBackup(ctx, v.Ceph)
 	if err != nil {
@@ -35,7 +36,7 @@ func (r clone) restoreNewest(ctx context.Context, control *rbd.Conn, v worker.Vo
 	}
 	err = fillFromBackups(ctx, v, cancelableSource{from}, chain, r.step)
 	if errors.Is(err, backup.ErrDamaged) {
-		err = &worker.Failure{Code: worker.CodeBackupBad, Message: err.Error()}
+		err = &fault.Failure{Code: fault.CodeBackupBad, Message: err.Error()}
 	}
 	if err != nil {
 		return nil, err
@@ -44,17 +45,17 @@ func (r clone) restoreNewest(ctx context.Context, control *rbd.Conn, v worker.Vo
 }
 
 // newestBackup returns the newest backup, and before it those that it is based on.
-func (r clone) newestBackup(ctx context.Context, own worker.Ceph) (backup.Source, []backup.Backup, error) {
+func (r clone) newestBackup(ctx context.Context, own storage.Ceph) (backup.Source, []backup.Backup, error) {
 	from, list, err := listBackups(ctx, own, *r.Drill)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(list) == 0 {
-		return nil, nil, &worker.Failure{Code: worker.CodeBackupBad, Message: fmt.Sprintf("%s contains no backup of %s", r.Drill.From, r.Drill.Service)}
+		return nil, nil, &fault.Failure{Code: fault.CodeBackupBad, Message: fmt.Sprintf("%s contains no backup of %s", r.Drill.From, r.Drill.Service)}
 	}
 	chain, err := list.Chain(len(list) - 1)
 	if err != nil {
-		return nil, nil, &worker.Failure{Code: worker.CodeBackupBad, Message: fmt.Sprintf("the newest backup can't be used: %v", err)}
+		return nil, nil, &fault.Failure{Code: fault.CodeBackupBad, Message: fmt.Sprintf("the newest backup can't be used: %v", err)}
 	}
 	return from, chain, nil
 }

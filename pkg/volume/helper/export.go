@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive"
@@ -18,9 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
 )
@@ -29,7 +29,7 @@ import (
 const localTimeout = 6 * time.Hour
 
 // exportImage copies the files of an image while it holds the image's lock.
-func exportImage(ctx context.Context, v worker.Volume, order volume.ExportJob, step func(string, ...any)) error {
+func exportImage(ctx context.Context, v storage.Volume, order volume.ExportJob, step func(string, ...any)) error {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return err
@@ -86,21 +86,21 @@ func (j lunJob) exportableHeader(ctx context.Context, to volume.Copy) (*lun.Head
 		return nil, err
 	}
 	if h == nil {
-		return nil, &worker.Failure{Code: worker.CodeImageMissing, Message: fmt.Sprintf("LUN %s is empty", j.Volume.Spec.Name())}
+		return nil, &fault.Failure{Code: fault.CodeImageMissing, Message: fmt.Sprintf("LUN %s is empty", j.Volume.Spec.Name())}
 	}
 	return h, checkExportable(j.Volume, to, h.Making, h.Adoption, h.Rollback)
 }
 
 // checkExportable refuses a volume whose files are not those that the service would start with, or that has another copy.
-func checkExportable(v worker.Volume, to volume.Copy, making, adoption, rollback string) error {
+func checkExportable(v storage.Volume, to volume.Copy, making, adoption, rollback string) error {
 	switch {
 	case storage.IsLeft(adoption) && adoption != storage.LeftMark(to.ID) && !to.ReplacesOther: // I1
-		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the container has left the volume %s at %s, and may run on "+
+		return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("the container has left the volume %s at %s, and may run on "+
 			"the node that `keepone history` names. Only if it is gone permanently, add --force", v.Spec.Name(), making)}
 	case making != "" && !storage.IsLeft(adoption):
-		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s is incomplete: see `keepone status`", v.Spec.Name())}
+		return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s is incomplete: see `keepone status`", v.Spec.Name())}
 	case rollback != "":
-		return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s has an unfinished rollback: start the service first", v.Spec.Name())}
+		return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s has an unfinished rollback: start the service first", v.Spec.Name())}
 	}
 	return nil
 }

@@ -10,11 +10,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
 )
@@ -44,9 +45,9 @@ func lendMount(ctx context.Context, in io.Reader, report jobReporter, job func(c
 }
 
 // fillUntil keeps the image of an adoption mounted until the caller closes in.
-func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.FillJob, report jobReporter) error {
+func fillUntil(ctx context.Context, in io.Reader, v storage.Volume, order volume.FillJob, report jobReporter) error {
 	return lendMount(ctx, in, report, func(ctx context.Context, lend func(string) error) error {
-		return runWithin(ctx, v, shutdownTimeout, func(ctx context.Context, v worker.Volume) error {
+		return runWithin(ctx, v, shutdownTimeout, func(ctx context.Context, v storage.Volume) error {
 			return fillVolume(ctx, v, order, report.step, lend)
 		})
 	})
@@ -54,7 +55,7 @@ func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.
 
 // fillVolume continues the image of the adoption, or creates it. It calls use while the image is
 // mounted. The image stays incomplete, so that no node starts it.
-func fillVolume(ctx context.Context, v worker.Volume, order volume.FillJob, step func(string, ...any), use func(mount string) error) error {
+func fillVolume(ctx context.Context, v storage.Volume, order volume.FillJob, step func(string, ...any), use func(mount string) error) error {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return err
@@ -99,7 +100,7 @@ func fillVolume(ctx context.Context, v worker.Volume, order volume.FillJob, step
 // adoption's earlier clients, which a power cut may have killed.
 func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adoption string) (bool, error) {
 	seen, err := control.Inspect(spec)
-	if worker.HasCode(err, worker.CodeImageMissing) {
+	if fault.HasCode(err, fault.CodeImageMissing) {
 		return false, nil
 	}
 	if err != nil || seen.Adoption != adoption || seen.Epoch > 0 {
@@ -116,7 +117,7 @@ func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adopt
 			return true, err
 		}
 		if time.Now().After(end) {
-			_, err = takeover.CutOff(ctx, img, worker.CutOff{Volume: spec, Addresses: others})
+			_, err = takeover.CutOff(ctx, img, storage.CutOff{Volume: spec, Addresses: others})
 			return true, err
 		}
 		select {
@@ -129,7 +130,7 @@ func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adopt
 
 // completeVolume marks the image that an adoption has filled as complete, once no client uses it.
 // After an undone adoption it marks the image as one that no node starts.
-func completeVolume(ctx context.Context, v worker.Volume, order volume.CompleteJob) error {
+func completeVolume(ctx context.Context, v storage.Volume, order volume.CompleteJob) error {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return err
@@ -150,13 +151,13 @@ func completeVolume(ctx context.Context, v worker.Volume, order volume.CompleteJ
 		case seen.Making == "": // by an earlier attempt
 			return nil
 		case seen.Adoption != order.Adoption:
-			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete, and this adoption has not filled it", v.Spec.Name())}
+			return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete, and this adoption has not filled it", v.Spec.Name())}
 		case len(seen.Watchers) == 0:
 			return onImage(ctx, control, v.Spec, (*rbd.Image).Complete)
 		}
 		select {
 		case <-ctx.Done():
-			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is still used by %s", v.Spec.Name(), strings.Join(seen.Watchers, ", "))}
+			return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("image %s is still used by %s", v.Spec.Name(), strings.Join(seen.Watchers, ", "))}
 		case <-time.After(time.Second / 10):
 		}
 	}

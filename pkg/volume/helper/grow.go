@@ -16,6 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
@@ -38,7 +40,7 @@ const (
 
 // growVolume grows the image, then each layer over it that this node uses. Each step finds out by itself whether
 // it is done, so that a repeated request completes one that was interrupted.
-func growVolume(ctx context.Context, v worker.Volume, order volume.GrowJob, step func(string, ...any)) (*volume.Grown, error) {
+func growVolume(ctx context.Context, v storage.Volume, order volume.GrowJob, step func(string, ...any)) (*volume.Grown, error) {
 	grown, err := growImage(ctx, v, order, step)
 	if err != nil || order.Run == "" {
 		return grown, err
@@ -64,7 +66,7 @@ func growVolume(ctx context.Context, v worker.Volume, order volume.GrowJob, step
 	return grown, err
 }
 
-func growImage(ctx context.Context, v worker.Volume, order volume.GrowJob, step func(string, ...any)) (*volume.Grown, error) {
+func growImage(ctx context.Context, v storage.Volume, order volume.GrowJob, step func(string, ...any)) (*volume.Grown, error) {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return nil, err
@@ -80,7 +82,7 @@ func growImage(ctx context.Context, v worker.Volume, order volume.GrowJob, step 
 		return nil, err
 	}
 	if seen.Making != "" || seen.Size == 0 {
-		return nil, &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf(
+		return nil, &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf(
 			"image %s is not complete: `keepone volume create` creates it with its final size", v.Spec.Name())}
 	}
 	grown := &volume.Grown{Was: seen.Size, Size: order.Size}

@@ -14,12 +14,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -64,7 +65,7 @@ func (lunBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, 
 		case job.Snapshot != nil:
 			last.Snapshots, err = j.snapshots(ctx)
 		default:
-			err = &worker.Failure{Code: worker.CodeSnapshot, Message: "keepone can't do that with a volume on a LUN"}
+			err = &fault.Failure{Code: fault.CodeSnapshot, Message: "keepone can't do that with a volume on a LUN"}
 		}
 		return err
 	})
@@ -73,12 +74,12 @@ func (lunBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, 
 
 // borrow gives this node the reservation while the service is stopped.
 func (j lunJob) borrow(ctx context.Context) error {
-	storage, err := j.unit.Storage(ctx)
+	store, err := j.unit.Storage(ctx)
 	if err != nil {
 		return err
 	}
-	storage.Claim = j.Claim != nil
-	return storage.Borrow(ctx, worker.CutOff{Volume: j.Volume.Spec, Epoch: j.Epoch})
+	store.Claim = j.Claim != nil
+	return store.Borrow(ctx, storage.CutOff{Volume: j.Volume.Spec, Epoch: j.Epoch})
 }
 
 // tryTakeover tests the target, to find problems that would otherwise appear at the first failover.
@@ -156,7 +157,7 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 // fileSystemSize returns the size of the file system in a new volume of the requested size.
 func (j lunJob) fileSystemSize(requested uint64) (uint64, error) {
 	if requested < 2*lun.Area {
-		return 0, &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
+		return 0, &fault.Failure{Code: fault.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
 	}
 	size := requested &^ (lun.Area - 1)
 	if !j.Volume.Spec.Thin { // so that the size of the LUN can be given
@@ -168,7 +169,7 @@ func (j lunJob) fileSystemSize(requested uint64) (uint64, error) {
 func (j lunJob) create(ctx context.Context) error {
 	order, fs := *j.Create, j.Volume.Spec.FS
 	if _, err := os.Stat(order.From); err != nil && order.Debian == nil {
-		return &worker.Failure{Code: worker.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
+		return &fault.Failure{Code: fault.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
 	}
 	size, err := j.fileSystemSize(order.Size)
 	if err != nil {
@@ -284,7 +285,7 @@ func (j lunJob) sizes(was uint64) (*volume.Grown, error) {
 		grown.Size += was
 	}
 	if grown.Size < was {
-		return nil, &worker.Failure{Code: worker.CodeImageLarger, Message: fmt.Sprintf("the volume is already %d MiB, and can't shrink", was>>20)}
+		return nil, &fault.Failure{Code: fault.CodeImageLarger, Message: fmt.Sprintf("the volume is already %d MiB, and can't shrink", was>>20)}
 	}
 	return grown, nil
 }

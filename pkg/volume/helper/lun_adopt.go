@@ -10,9 +10,9 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // fillUntil keeps the volume of an adoption mounted until the caller closes in. The volume stays incomplete, so that no
@@ -45,7 +45,7 @@ func (j lunJob) adoptionDevice(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if !j.unit.IsBegunBy(h, j.Fill.Adoption) {
-		return "", &worker.Failure{Code: worker.CodeBusy, Message: fmt.Sprintf("another job has changed LUN %s: repeat the command", j.Volume.Spec.Name())}
+		return "", &fault.Failure{Code: fault.CodeBusy, Message: fmt.Sprintf("another job has changed LUN %s: repeat the command", j.Volume.Spec.Name())}
 	}
 	return j.attachChecked(ctx, *h)
 }
@@ -69,7 +69,7 @@ func (j lunJob) beginAdoption(ctx context.Context) (device string, err error) {
 	if err == nil {
 		h, err = j.beginVolume(ctx, size)
 	}
-	if worker.HasCode(err, worker.CodeVolumeFull) { // the adoption's record has the size, so a repetition can't change it
+	if fault.HasCode(err, fault.CodeVolumeFull) { // the adoption's record has the size, so a repetition can't change it
 		return "", fmt.Errorf("%w. For another --size, run `keepone adopt --undo` first", err)
 	}
 	if err != nil {

@@ -9,13 +9,14 @@ import (
 	"os"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/rollback"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
@@ -143,14 +144,14 @@ func (r clone) onThin(ctx context.Context, do func(lun.Thin) error) error {
 // removeClone leaves the clone to the next holder if the service has left this node.
 func (lunBackend) removeClone(ctx context.Context, r clone) error {
 	err := r.onThin(ctx, func(thin lun.Thin) error { return thin.DropClone(ctx) })
-	if worker.HasCode(err, worker.CodeBusy, worker.CodeSnapshot) {
+	if fault.HasCode(err, fault.CodeBusy, fault.CodeSnapshot) {
 		return nil
 	}
 	return err
 }
 
 // runClone uses the thin pool of the service, which runs on this node.
-func (lunBackend) runClone(ctx context.Context, r clone, v worker.Volume) (err error) {
+func (lunBackend) runClone(ctx context.Context, r clone, v storage.Volume) (err error) {
 	var device string
 	if r.Drill != nil {
 		device, r.restored, err = r.restoreIntoThin(ctx)
@@ -183,7 +184,7 @@ func (r clone) restoreIntoThin(ctx context.Context) (device string, _ *rehearsal
 		err = restoreInto(ctx, device, cancelableSource{from}, chain, r.step)
 	}
 	if errors.Is(err, backup.ErrDamaged) {
-		err = &worker.Failure{Code: worker.CodeBackupBad, Message: err.Error()}
+		err = &fault.Failure{Code: fault.CodeBackupBad, Message: err.Error()}
 	}
 	return device, &rehearsal.Restored{Backup: last.Time, Took: time.Since(began), Ended: time.Now()}, err
 }

@@ -13,12 +13,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
 )
 
@@ -26,12 +27,12 @@ import (
 const discardAfter = 10 * time.Second
 
 // lockJob waits for an earlier job that still unmounts the volume, and removes the mounts of one that was killed.
-func lockJob(ctx context.Context, v worker.Volume) (unlock func(), err error) {
+func lockJob(ctx context.Context, v storage.Volume) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, undoTimeout)
 	defer cancel()
 	unlock, err = release.LockJob(ctx, v.RunDir)
 	if errors.Is(err, release.ErrJobRuns) {
-		return nil, &worker.Failure{Code: worker.CodeBusy, Message: fmt.Sprintf(
+		return nil, &fault.Failure{Code: fault.CodeBusy, Message: fmt.Sprintf(
 			"another job is using %s on this node: repeat the command when it has finished", v.Spec.Name())}
 	}
 	return unlock, err
@@ -40,7 +41,7 @@ func lockJob(ctx context.Context, v worker.Volume) (unlock func(), err error) {
 // runWithin runs a job in a directory of its own, and returns soon after ctx is done: Ceph's library waits
 // indefinitely for a full pool or a missing OSD. A new image is incomplete then, and the next job removes or
 // continues it. end is how long the job may take to return after ctx is done.
-func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func(context.Context, worker.Volume) error) error {
+func runWithin(ctx context.Context, v storage.Volume, end time.Duration, job func(context.Context, storage.Volume) error) error {
 	unlock, err := lockJob(ctx, v)
 	if err != nil {
 		return err
@@ -64,7 +65,7 @@ func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func
 		return err
 	case <-time.After(end):
 	}
-	return &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
+	return &fault.Failure{Code: fault.CodeCephAway, Message: fmt.Sprintf(
 		"a request for image %s hangs: check `ceph status`, and whether its pool is full or at its quota with `ceph df`", v.Spec.Name())}
 }
 
@@ -89,7 +90,7 @@ func removeEmpty(dir string, names ...string) {
 
 // useVolume maps the image, creates its file system if it is new, mounts it and calls use. After a success nothing of that
 // is left on the node, and all data is in Ceph, unless ctx was done first. The caller may close the holder in any case.
-func useVolume(ctx context.Context, v worker.Volume, holder *rbd.Holder, isNew bool, step func(string, ...any), use func(mount string) error) error {
+func useVolume(ctx context.Context, v storage.Volume, holder *rbd.Holder, isNew bool, step func(string, ...any), use func(mount string) error) error {
 	m := &mappedImage{gate: imagefs.NewGate(holder)}
 	defer m.gate.Drain()
 	err := m.attach(ctx, v.RunDir)

@@ -8,9 +8,9 @@ import (
 	"context"
 	"errors"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -21,7 +21,7 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, 
 	grace := min(shutdownTimeout, cmp.Or(job.StallLimit, shutdownTimeout))
 	switch {
 	case job.Create != nil:
-		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v worker.Volume) error {
+		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v storage.Volume) error {
 			return createVolume(ctx, v, *job.Create, report.step)
 		})
 	case job.Claim != nil:
@@ -31,11 +31,11 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, 
 	case job.Complete != nil:
 		err = completeVolume(ctx, job.Volume, *job.Complete)
 	case job.Export != nil:
-		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v worker.Volume) error {
+		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v storage.Volume) error {
 			return exportImage(ctx, v, *job.Export, report.step)
 		})
 	case job.Restore != nil:
-		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v worker.Volume) error {
+		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v storage.Volume) error {
 			return restoreVolume(ctx, v, *job.Restore, report.awaitGo(in), report.step)
 		})
 	case job.Snapshot != nil:
@@ -48,7 +48,7 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in *bufio.Reader, 
 	return last, err
 }
 
-func (rbdBackend) runClone(ctx context.Context, r clone, v worker.Volume) error {
+func (rbdBackend) runClone(ctx context.Context, r clone, v storage.Volume) error {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return err

@@ -8,9 +8,9 @@ import (
 	"io"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -37,7 +37,7 @@ func (rbdBackend) openBackupSource(job volume.BackupJob) (backupSource, error) {
 func checkImage(control *rbd.Conn, volume core.VolumeSpec) error {
 	seen, err := control.Inspect(volume)
 	if err == nil && (seen.Making != "" || seen.Size == 0) {
-		err = &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete: there is nothing to back up", volume.Name())}
+		err = &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete: there is nothing to back up", volume.Name())}
 	}
 	return err
 }
@@ -47,7 +47,7 @@ func (s rbdSource) lock(ctx context.Context, place string) (func(), error) {
 	for {
 		unlock, err := s.control.LockBackups(s.job.Volume, place)
 		// A TidyOnly job follows a killed backup, whose lock has to expire first.
-		mayExpire := s.job.TidyOnly && worker.HasCode(err, worker.CodeBusy)
+		mayExpire := s.job.TidyOnly && fault.HasCode(err, fault.CodeBusy)
 		if !mayExpire || time.Since(began) > 2*rbd.BackupLockFor {
 			return unlock, err
 		}

@@ -19,6 +19,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
@@ -70,13 +72,13 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	onlyCleansUp := r.Snapshot == "" && r.Drill == nil
 	if err == nil && !onlyCleansUp && ctx.Err() == nil {
 		if err := runWithin(ctx, r.Volume, shutdownTimeout, r.run); err != nil {
-			r.report(rehearsal.News{Failure: worker.AsFailure(err)})
+			r.report(rehearsal.News{Failure: fault.AsFailure(err)})
 		}
 		err = r.clean()
 	}
 	last := rehearsal.News{Done: err == nil}
 	if err != nil {
-		last.Failure = worker.AsFailure(err)
+		last.Failure = fault.AsFailure(err)
 	}
 	return out.Encode(last)
 }
@@ -158,7 +160,7 @@ func (r clone) kill(ctx context.Context) error {
 }
 
 // run clones the snapshot or restores the backup, and keeps the container running until ctx is done.
-func (r clone) run(ctx context.Context, v worker.Volume) error {
+func (r clone) run(ctx context.Context, v storage.Volume) error {
 	return backendFor(v.Spec).runClone(ctx, r, v)
 }
 
@@ -181,7 +183,7 @@ func (r clone) keepRunning(ctx context.Context, mount string) error {
 		}
 		init, err := release.ProcessOf(started.InitPID)
 		if err != nil {
-			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the clone's container exited as soon as it started"}
+			return &fault.Failure{Code: fault.CodeContainerStart, Message: "the clone's container exited as soon as it started"}
 		}
 		r.report(rehearsal.News{Clone: &rehearsal.CloneRun{Dir: mount, InitPID: started.InitPID, Restored: r.restored}})
 		select {
@@ -214,7 +216,7 @@ type isolatedStart struct {
 // isolatedStarted is its response.
 type isolatedStarted struct {
 	Started lxc.Started
-	Failure *worker.Failure `json:",omitempty"`
+	Failure *fault.Failure `json:",omitempty"`
 }
 
 // cloneStartTimeout is the timeout for LXC's part of a start. It includes the compilation of the clone's
@@ -303,7 +305,7 @@ func runRehearseStart(ctx context.Context, stdin io.Reader, stdout io.Writer) er
 	started, err := lxc.Start(ctx, order.Options)
 	answer := isolatedStarted{Started: started}
 	if err != nil {
-		answer.Failure = worker.AsFailure(err)
+		answer.Failure = fault.AsFailure(err)
 	}
 	return json.NewEncoder(stdout).Encode(answer)
 }

@@ -10,17 +10,18 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/pkg/volume/backup/place"
 )
 
 // restoreVolume creates the image from a chain of backups. Until the restore is complete, it is marked as
 // incomplete, so that no node starts it. After a failure there is no image.
-func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, awaitGo func() error, step func(string, ...any)) error {
+func restoreVolume(ctx context.Context, v storage.Volume, order backup.Wanted, awaitGo func() error, step func(string, ...any)) error {
 	dir, chain, err := findBackups(ctx, v.Ceph, order)
 	if err != nil {
 		return err
@@ -31,8 +32,8 @@ func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, aw
 	}
 	defer control.Close()
 	err = makeImage(ctx, control, v.Spec, step)
-	if worker.HasCode(err, worker.CodeImageExists) {
-		return &worker.Failure{Code: worker.CodeImageExists, Message: fmt.Sprintf(
+	if fault.HasCode(err, fault.CodeImageExists) {
+		return &fault.Failure{Code: fault.CodeImageExists, Message: fmt.Sprintf(
 			"image %s exists already. To replace it, first run `rbd --id %[2]s rename %[1]s %[1]s-old`", v.Spec.Name(), v.Ceph.User)}
 	}
 	if err != nil {
@@ -54,33 +55,33 @@ func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, aw
 }
 
 // listBackups returns all backups of the service.
-func listBackups(ctx context.Context, own worker.Ceph, order backup.Wanted) (backup.Source, backup.List, error) {
+func listBackups(ctx context.Context, own storage.Ceph, order backup.Wanted) (backup.Source, backup.List, error) {
 	dir, err := place.Open(ctx, order.From, cephClient(own))
 	if err != nil {
-		return dir, nil, &worker.Failure{Code: worker.CodeBackupTarget, Message: place.Explain(order.From, err)}
+		return dir, nil, &fault.Failure{Code: fault.CodeBackupTarget, Message: place.Explain(order.From, err)}
 	}
 	list, err := dir.List(ctx, order.Service)
 	if err != nil {
-		return dir, nil, &worker.Failure{Code: worker.CodeBackupTarget, Message: place.Explain(order.From, err)}
+		return dir, nil, &fault.Failure{Code: fault.CodeBackupTarget, Message: place.Explain(order.From, err)}
 	}
 	return dir, list, nil
 }
 
 // findBackups returns the backups to restore, the full one first.
-func findBackups(ctx context.Context, own worker.Ceph, order backup.Wanted) (backup.Source, []backup.Backup, error) {
+func findBackups(ctx context.Context, own storage.Ceph, order backup.Wanted) (backup.Source, []backup.Backup, error) {
 	dir, list, err := listBackups(ctx, own, order)
 	if err != nil {
 		return dir, nil, err
 	}
 	chain, err := list.At(order.At)
 	if err != nil {
-		return dir, nil, &worker.Failure{Code: worker.CodeBackupTarget, Message: fmt.Sprintf(
+		return dir, nil, &fault.Failure{Code: fault.CodeBackupTarget, Message: fmt.Sprintf(
 			"restore %s from %s: %v; `keepone volume backup list --to %[2]s` lists the backups", order.Service, order.From, err)}
 	}
 	return dir, chain, nil
 }
 
-func fillFromBackups(ctx context.Context, v worker.Volume, dir backup.Source, chain []backup.Backup, step func(string, ...any)) error {
+func fillFromBackups(ctx context.Context, v storage.Volume, dir backup.Source, chain []backup.Backup, step func(string, ...any)) error {
 	data, err := rbd.Data(v.Ceph)
 	if err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
@@ -34,8 +34,8 @@ func TestNoBackupHidesPassword(t *testing.T) {
 		Service: "one",
 		From:    core.BackupPlace{To: "restic:rest:https://keepone:secret@127.0.0.1:8000/one", PasswordFile: "/dev/null"},
 	}
-	_, _, restore := findBackups(t.Context(), worker.Ceph{}, order)
-	_, _, drill := clone{Job: rehearsal.Job{Drill: &order}}.newestBackup(t.Context(), worker.Ceph{})
+	_, _, restore := findBackups(t.Context(), storage.Ceph{}, order)
+	_, _, drill := clone{Job: rehearsal.Job{Drill: &order}}.newestBackup(t.Context(), storage.Ceph{})
 	for name, err := range map[string]error{"restore": restore, "drill": drill} {
 		if err == nil || strings.Contains(err.Error(), "secret") || !strings.Contains(err.Error(), "keepone:***@") {
 			t.Errorf("%s: %v", name, err)

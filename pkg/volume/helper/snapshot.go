@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -24,7 +24,7 @@ const (
 )
 
 // snapshotVolume takes or removes a snapshot, and lists the image's snapshots.
-func snapshotVolume(ctx context.Context, v worker.Volume, order volume.SnapshotJob, step func(string, ...any)) (*volume.Snapshots, error) {
+func snapshotVolume(ctx context.Context, v storage.Volume, order volume.SnapshotJob, step func(string, ...any)) (*volume.Snapshots, error) {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return nil, err

@@ -20,13 +20,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
@@ -99,13 +101,13 @@ func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}
 	last, err := backendFor(job.Volume.Spec).runJob(ctx, job, in, report)
 	if err != nil && errors.Is(context.Cause(ctx), progress.ErrStalled) {
-		err = &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
+		err = &fault.Failure{Code: fault.CodeCephAway, Message: fmt.Sprintf(
 			"the job has made no progress for %s. Check the storage and the source of the data, and repeat the command. Details: %v",
 			phrase.DurationSetting(job.StallLimit), err)}
 	}
 	last.Done = err == nil
 	if err != nil {
-		last.Failure = worker.AsFailure(err)
+		last.Failure = fault.AsFailure(err)
 	}
 	printing.Lock() // a job that hangs may still print
 	defer printing.Unlock()
@@ -117,9 +119,9 @@ const watchTimeout = 35 * time.Second
 
 // createVolume leaves a complete volume or, after a failure, no image. After a power cut the image
 // is marked as incomplete, and no node starts it.
-func createVolume(ctx context.Context, v worker.Volume, order volume.CreateJob, step func(string, ...any)) error {
+func createVolume(ctx context.Context, v storage.Volume, order volume.CreateJob, step func(string, ...any)) error {
 	if _, err := os.Stat(order.From); err != nil && order.Debian == nil {
-		return &worker.Failure{Code: worker.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
+		return &fault.Failure{Code: fault.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
 	}
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
@@ -142,7 +144,7 @@ func createVolume(ctx context.Context, v worker.Volume, order volume.CreateJob, 
 // makeImage creates the image with size 0. It first removes one that an interrupted job left.
 func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, step func(string, ...any)) error {
 	taken := control.Create(spec)
-	if !worker.HasCode(taken, worker.CodeImageExists) {
+	if !fault.HasCode(taken, fault.CodeImageExists) {
 		return taken
 	}
 	waited := false
@@ -158,7 +160,7 @@ func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, ste
 			step("remove what is left of a job that began at %s", cmp.Or(seen.Making, "an unknown time"))
 			return errors.Join(removeImage(ctx, control, spec), control.Create(spec))
 		case time.Now().After(end):
-			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf(
+			return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf(
 				"image %s is being created by another job since %s, at %s: wait for that job", spec.Name(), seen.Making, strings.Join(seen.Watchers, ", "))}
 		case !waited:
 			step("another job started to create it at %s: checking for up to %s whether that job still runs", seen.Making, watchTimeout)
@@ -188,7 +190,7 @@ func checkUse(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec) erro
 }
 
 // fillImage locks the image, sets its size, fills it, and marks it as complete in the last step.
-func fillImage(ctx context.Context, v worker.Volume, order volume.CreateJob, step func(string, ...any)) error {
+func fillImage(ctx context.Context, v storage.Volume, order volume.CreateJob, step func(string, ...any)) error {
 	data, err := rbd.Data(v.Ceph)
 	if err != nil {
 		return err
@@ -262,7 +264,7 @@ func installDebian(ctx context.Context, order volume.NewDebian, mount string, st
 
 // claimVolume cuts off every other client that owns or watches the image. The operator has
 // confirmed that this is right.
-func claimVolume(ctx context.Context, v worker.Volume, order volume.ClaimJob, awaitGo func() error, step func(string, ...any)) error {
+func claimVolume(ctx context.Context, v storage.Volume, order volume.ClaimJob, awaitGo func() error, step func(string, ...any)) error {
 	control, err := rbd.Control(v.Ceph)
 	if err != nil {
 		return err
@@ -283,7 +285,7 @@ func claimVolume(ctx context.Context, v worker.Volume, order volume.ClaimJob, aw
 	if len(strangers) == 0 {
 		step("no other client uses image %s", v.Spec.Name())
 	}
-	cutOff := worker.CutOff{Volume: v.Spec, Epoch: order.Epoch, Addresses: strangers}
+	cutOff := storage.CutOff{Volume: v.Spec, Epoch: order.Epoch, Addresses: strangers}
 	did, err := takeover.CutOff(ctx, img, cutOff)
 	if err != nil {
 		return err

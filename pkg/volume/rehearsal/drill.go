@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
@@ -56,7 +56,7 @@ func (r *Runner) inRestored(ctx, daemon context.Context, service core.ServiceSpe
 		left = end(daemon, clone)
 	}()
 	run, err := clone.Started(ctx)
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if errors.As(err, &failure) && ctx.Err() == nil && !preventsDrill(failure.Code) {
 		result.Failure = failure.Message
 		return result, nil, nil
@@ -82,9 +82,9 @@ func (r *Runner) inRestored(ctx, daemon context.Context, service core.ServiceSpe
 }
 
 // preventsDrill reports whether a failure is unrelated to the backup.
-func preventsDrill(code worker.Code) bool {
+func preventsDrill(code fault.Code) bool {
 	switch code {
-	case worker.CodeBackupTarget, worker.CodeVolumeFull, worker.CodeImageExists, worker.CodeCephAway, worker.CodeCephConfig, worker.CodeNoCap:
+	case fault.CodeBackupTarget, fault.CodeVolumeFull, fault.CodeImageExists, fault.CodeCephAway, fault.CodeCephConfig, fault.CodeNoCap:
 		return true
 	}
 	return false

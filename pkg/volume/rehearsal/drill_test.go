@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -35,11 +36,11 @@ func TestDrill(t *testing.T) {
 		drivers []string
 	}{
 		"works":                 {health: slowly(5)},
-		"a damaged backup":      {failed: &worker.Failure{Code: worker.CodeBackupBad, Message: "damaged"}, failure: "damaged"},
+		"a damaged backup":      {failed: &fault.Failure{Code: fault.CodeBackupBad, Message: "damaged"}, failure: "damaged"},
 		"never answers":         {health: func(int) error { return errors.New("no answer") }, failure: "the restored service does not work without a network: it does not pass its probes"},
 		"a driver fails":        {health: slowly(5), drivers: []string{"a"}, failure: "the restored service does not work without a network: a driver of OpenNebula can't start: a"},
-		"the share is away":     {failed: &worker.Failure{Code: worker.CodeBackupTarget, Message: "not mounted"}, prevent: true},
-		"the pool has no room":  {failed: &worker.Failure{Code: worker.CodeVolumeFull, Message: "no room"}, prevent: true},
+		"the share is away":     {failed: &fault.Failure{Code: fault.CodeBackupTarget, Message: "not mounted"}, prevent: true},
+		"the pool has no room":  {failed: &fault.Failure{Code: fault.CodeVolumeFull, Message: "no room"}, prevent: true},
 		"the helper was killed": {failed: worker.ErrControl, prevent: true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -14,12 +16,12 @@ import (
 // starts the container in the clone, and prints a News for each step. Each later line of input makes it restart
 // the container. At the end of the input it removes everything.
 type Job struct {
-	Volume    worker.Volume // that of the service. RunDir is the rehearsal's own directory
-	Snapshot  string        // empty: only remove what an earlier rehearsal left
-	Clone     string        // name of the clone's image, in the pool of the volume
-	HostName  string        // of the container, if its config has none
-	Cgroup    string        // absolute path of the container's cgroup
-	Scope     string        // instead of Cgroup if systemd allows it; empty if no systemd
+	Volume    storage.Volume // that of the service. RunDir is the rehearsal's own directory
+	Snapshot  string         // empty: only remove what an earlier rehearsal left
+	Clone     string         // name of the clone's image, in the pool of the volume
+	HostName  string         // of the container, if its config has none
+	Cgroup    string         // absolute path of the container's cgroup
+	Scope     string         // instead of Cgroup if systemd allows it; empty if no systemd
 	StopLimit time.Duration
 
 	// Drill restores the newest backup into the image instead of cloning a snapshot.
@@ -28,10 +30,10 @@ type Job struct {
 
 // News is one line of a rehearsal.
 type News struct {
-	Step    string          `json:",omitempty"` // for people
-	Clone   *CloneRun       `json:",omitempty"` // the container has started
-	Done    bool            `json:",omitempty"` // nothing is left
-	Failure *worker.Failure `json:",omitempty"` // why the clone does not run, or in the last line why something is left
+	Step    string         `json:",omitempty"` // for people
+	Clone   *CloneRun      `json:",omitempty"` // the container has started
+	Done    bool           `json:",omitempty"` // nothing is left
+	Failure *fault.Failure `json:",omitempty"` // why the clone does not run, or in the last line why something is left
 }
 
 // CloneRun is a running container of a rehearsal.

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Snapshots takes and removes a service's snapshots. Remove returns nil if there is no such
@@ -36,7 +36,7 @@ type Clone interface {
 // Config contains the settings and dependencies of a Runner.
 type Config struct {
 	Node       core.NodeName
-	Ceph       worker.Ceph
+	Ceph       storage.Ceph
 	DataDir    string
 	RunDir     string
 	CgroupRoot string // of the services
@@ -269,7 +269,7 @@ func await(ctx context.Context, limit, every time.Duration, check func() error) 
 func (r *Runner) order(service core.ServiceSpec, snapshot string) Job {
 	name := string(service.Name)
 	order := Job{
-		Volume:   worker.Volume{Ceph: r.Ceph, Spec: service.Volume, RunDir: filepath.Join(r.RunDir, "rehearsals", name)},
+		Volume:   storage.Volume{Ceph: r.Ceph, Spec: service.Volume, RunDir: filepath.Join(r.RunDir, "rehearsals", name)},
 		Snapshot: snapshot, Clone: service.Volume.Image + ".rehearsal-" + string(r.Node), HostName: name,
 		Cgroup: filepath.Join(r.CgroupRoot+"-rehearsals", name), StopLimit: service.StopLimit,
 	}

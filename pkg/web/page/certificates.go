@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 )
 
 // certificateWarning is how long before its expiry a certificate is marked, as in the problems.
@@ -14,8 +14,8 @@ const certificateWarning = 90 * 24 * time.Hour
 
 // Certificates returns the node certificates that expire first.
 func (v View) Certificates() []field {
-	nodes := slices.DeleteFunc(slices.Clone(v.Status.Nodes), func(n report.Node) bool { return n.CertificateEnds == "" })
-	slices.SortStableFunc(nodes, func(a, b report.Node) int { return cmp.Compare(a.CertificateEnds, b.CertificateEnds) })
+	nodes := slices.DeleteFunc(slices.Clone(v.Status.Nodes), func(n diagnosis.Node) bool { return n.CertificateEnds == "" })
+	slices.SortStableFunc(nodes, func(a, b diagnosis.Node) int { return cmp.Compare(a.CertificateEnds, b.CertificateEnds) })
 	const most = 3
 	var list []field
 	for _, n := range nodes[:min(len(nodes), most)] {

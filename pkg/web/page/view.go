@@ -3,6 +3,7 @@ package page
 import (
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
@@ -17,7 +18,7 @@ import (
 // View is what the page shows.
 type View struct {
 	Node    string // the node that serves the page
-	Status  report.Status
+	Status  diagnosis.Status
 	History report.History  // oldest first
 	WhatIf  []report.WhatIf // one for each node, if a leader responds
 	// Drills contains the services for which a failover drill would not be refused.
@@ -41,8 +42,8 @@ type View struct {
 	Volumes     []Volume
 	Query       Query
 
-	vms   *vmIndex      // see index
-	cards []report.Card // see allCards
+	vms   *vmIndex         // see index
+	cards []diagnosis.Card // see allCards
 }
 
 // Cloud is what is known about the VMs of all front-ends.
@@ -99,11 +100,11 @@ type PowerSpec struct {
 }
 
 // NewView returns the parts of a view that follow from keeponed's snapshot.
-func NewView(node core.NodeName, snapshot op.Snapshot, features []report.Feature) View {
+func NewView(node core.NodeName, snapshot op.Snapshot, features []diagnosis.Feature) View {
 	state := &snapshot.State
 	v := View{
 		Node:      string(node),
-		Status:    report.NewStatus(snapshot, features),
+		Status:    diagnosis.NewStatus(snapshot, features),
 		History:   report.NewHistory(state.History, "", 0),
 		Pages:     web.Pages(state),
 		FrontEnds: map[string]bool{},

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -67,12 +67,12 @@ func loseHolderDuringBackfill(ctx context.Context, c *harness.Cluster) error {
 	if err := errors.Join(harness.Await(ctx, repairLimit, "a backfill", isBackfilling), harness.Pass(ctx, outlookAge), isBackfilling()); err != nil {
 		return err
 	}
-	var status struct{ Tolerance report.Tolerance }
+	var status struct{ Tolerance diagnosis.Tolerance }
 	out, _ := c.AnyUp().Exec(ctx, c.Program(), "status", "-o", "json") // with a problem the exit code is 1
 	if err := json.Unmarshal([]byte(out), &status); err != nil {
 		return err
 	}
-	hasWarned := status.Tolerance.Answer != report.ToleranceYes && strings.Contains(fmt.Sprint(status.Tolerance), "Ceph")
+	hasWarned := status.Tolerance.Answer != diagnosis.ToleranceYes && strings.Contains(fmt.Sprint(status.Tolerance), "Ceph")
 	t, err := c.FailOver(ctx, slowFailover, harness.PowerCut)
 	if t.From == nil || t.From.IsUp() || errors.Is(err, lab.ErrBroken) {
 		return err

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -20,23 +20,23 @@ type site struct {
 	recorder Recorder
 	received uint64
 
-	rank     report.Rank
+	rank     diagnosis.Rank
 	isBroken bool
 	isSilent bool
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{t: t, snapshot: reporttest.Healthy(), rank: report.RankAtRisk, received: 1}
+	s := &site{t: t, snapshot: reporttest.Healthy(), rank: diagnosis.RankAtRisk, received: 1}
 	s.snapshot.State.Level, s.snapshot.State.NextID = core.LevelPatience, 1
 	s.snapshot.Facts.View.Settled = true
 	s.snapshot.Facts.View.Voters = s.snapshot.State.NodeNames()
-	s.recorder.Features = []report.Feature{{Alerts: []report.Alert{{Kind: "fan", Title: "A fan has stopped", After: time.Minute, Check: s.checkFan}}}}
+	s.recorder.Features = []diagnosis.Feature{{Alerts: []diagnosis.Alert{{Kind: "fan", Title: "A fan has stopped", After: time.Minute, Check: s.checkFan}}}}
 	return s
 }
 
-func (s *site) checkFan(_ op.Snapshot, _ report.Status, list *report.Problems) bool {
+func (s *site) checkFan(_ op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) bool {
 	if s.isBroken && !s.isSilent {
-		list.Report(s.rank, report.Finding{Kind: "fan", Subject: report.AboutNode("a"), Title: report.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
+		list.Report(s.rank, diagnosis.Finding{Kind: "fan", Subject: diagnosis.AboutNode("a"), Title: diagnosis.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
 	}
 	return !s.isSilent
 }
@@ -72,14 +72,14 @@ const (
 func TestOneDeclarationGivesTheCardAndBothNotifications(t *testing.T) {
 	s := newSite(t)
 	s.isBroken = true
-	if _, has := report.NewStatus(s.snapshot, s.recorder.Features).Card("fan/a"); !has {
+	if _, has := diagnosis.NewStatus(s.snapshot, s.recorder.Features).Card("fan/a"); !has {
 		t.Error("the status has no card")
 	}
 	s.wantAfter(time.Minute, "")
 	s.wantAfter(interval, warning)
 	s.recorder.since = nil // another node leads
 	s.wantAfter(3*time.Minute, "")
-	s.rank = report.RankServiceDown
+	s.rank = diagnosis.RankServiceDown
 	s.wantAfter(justOver, "critical demo: A fan has stopped")
 	s.isBroken = false
 	s.wantAfter(justOver, resolved)

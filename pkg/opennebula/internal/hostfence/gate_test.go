@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
@@ -35,11 +36,11 @@ func TestHookWaitsForASilentNode(t *testing.T) {
 
 func TestFencesNeedCephsConsent(t *testing.T) {
 	for says, c := range map[string]struct {
-		cost *worker.Cost
+		cost *storage.Cost
 		err  error
 	}{
-		"":                           {cost: &worker.Cost{}},
-		"no quorum":                  {cost: &worker.Cost{Reason: "no quorum"}},
+		"":                           {cost: &storage.Cost{}},
+		"no quorum":                  {cost: &storage.Cost{Reason: "no quorum"}},
 		"an empty response":          {},
 		accesstest.ErrBroken.Error(): {err: accesstest.ErrBroken},
 	} {

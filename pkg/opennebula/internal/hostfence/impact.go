@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -74,7 +75,7 @@ func (s *Server) cephNeeds(ctx context.Context, state *core.State, machine core.
 	if s.AskCeph == nil {
 		return "", nil
 	}
-	costs := worker.Costs{At: addressesOf(state, machine), Names: []string{string(machine)}, IncludeDown: true}
+	costs := storage.Costs{At: addressesOf(state, machine), Names: []string{string(machine)}, IncludeDown: true}
 	if spec := state.Spec.Machine(machine); spec != nil && spec.HostName != "" {
 		costs.Names = append(costs.Names, spec.HostName)
 	}

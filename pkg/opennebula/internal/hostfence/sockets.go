@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -110,7 +111,7 @@ func hasHostSocket(runDir string, name core.ServiceName) bool {
 		return true
 	}
 	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", record.Init.PID))
-	return err != nil || strings.Contains(string(mounts), " "+hostsocket.Inside+" ")
+	return err != nil || strings.Contains(string(mounts), " "+containerspec.HostSocketDir+" ")
 }
 
 // isInContainer reports whether a process belongs to the container of the service.

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -24,7 +25,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // Forecast is what the restart would do with each VM, provided that its host is fenced and the front-end runs.
@@ -60,7 +60,7 @@ type Outcome struct {
 type Input struct {
 	Service   core.ServiceName
 	Snapshot  op.Snapshot // with the facts of a settled leader
-	Features  []report.Feature
+	Features  []diagnosis.Feature
 	Ceph      ceph.Survey
 	Forecast  Forecast
 	Inspected Inspected

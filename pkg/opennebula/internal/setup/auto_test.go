@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 )
@@ -85,7 +85,7 @@ func TestSetupFollowsTheCloud(t *testing.T) {
 			}
 
 			m.cloud.Change(func() { m.cloud.CephPool = "vms" })
-			m.Locks = checkedPools{err: &worker.Failure{Code: worker.CodeNoCap}}
+			m.Locks = checkedPools{err: &fault.Failure{Code: fault.CodeNoCap}}
 			runFor(t, 2*compareEvery, m.keepSetUp)
 			if setup, _ := m.restarts(); !slices.Equal(setup.Pools, []string{"vms"}) {
 				t.Errorf("the pools are %q", setup.Pools)

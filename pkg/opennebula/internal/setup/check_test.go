@@ -6,9 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
@@ -74,7 +74,7 @@ func TestCheckFindsEachDefect(t *testing.T) {
 // TestCheckOfPools: only a missing capability is a fault of the setup. The advice depends on whether the setup has
 // recorded the pools.
 func TestCheckOfPools(t *testing.T) {
-	noCapability := &worker.Failure{Code: worker.CodeNoCap, Message: "permission denied"}
+	noCapability := &fault.Failure{Code: fault.CodeNoCap, Message: "permission denied"}
 	for name, c := range map[string]struct {
 		recorded []string
 		err      error
@@ -83,7 +83,7 @@ func TestCheckOfPools(t *testing.T) {
 	}{
 		"readable":                {nil, nil, true, "can find the locks of lost VMs in vms"},
 		"Ceph does not respond":   {nil, accesstest.ErrBroken, true, "can't check the pools"},
-		"another Ceph cluster":    {nil, &worker.Failure{Code: worker.CodeUnknown, Message: "no such pool"}, true, "can't check the pools"},
+		"another Ceph cluster":    {nil, &fault.Failure{Code: fault.CodeUnknown, Message: "no such pool"}, true, "can't check the pools"},
 		"a new pool":              {nil, noCapability, false, "Run `keepone opennebula setup one`"},
 		"the capability is wrong": {[]string{"vms"}, noCapability, false, "`keepone ceph setup` prints"},
 	} {

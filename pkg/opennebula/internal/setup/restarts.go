@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -153,7 +153,7 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	case !on:
 		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after " + f.again()
 	default:
-		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", config.FormatDuration(state.GuestsAfter(f.Service)))
+		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", phrase.DurationSetting(state.GuestsAfter(f.Service)))
 		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience && !guests.NoCrashRestart {
 			check.Text += ". It restarts VMs that crash after " + f.again()
 		}
@@ -181,11 +181,11 @@ func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, se
 	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
 	const slow = ". The first write of a restarted VM then waits for 30 s"
-	var failure *worker.Failure
+	var failure *fault.Failure
 	switch err := s.Locks.Check(ctx, pools); {
 	case err == nil:
 		return op.Check{What: "pools", OK: true, Text: "keepone can find the locks of lost VMs in " + strings.Join(pools, ", ")}, false
-	case !errors.As(err, &failure) || failure.Code != worker.CodeNoCap:
+	case !errors.As(err, &failure) || failure.Code != fault.CodeNoCap:
 		// The datastores may be in another Ceph cluster, which is not an error in the setup.
 		return op.Check{What: "pools", OK: true, Text: "keepone can't check the pools of the datastores: " + err.Error() + slow}, false
 	case !slices.Equal(pools, setup.Pools):

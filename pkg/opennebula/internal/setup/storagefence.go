@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -39,7 +39,7 @@ func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName
 	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
 	err := s.Fences.Ceph.CheckPermissions(ctx, setup.Pools)
-	if failure, is := errors.AsType[*worker.Failure](err); is && failure.Code == worker.CodeNoCap {
+	if failure, is := errors.AsType[*fault.Failure](err); is && failure.Code == fault.CodeNoCap {
 		obstacle := opennebula.FenceObstacle{Kind: opennebula.FenceNoPermission, Detail: failure.Message}
 		return line(false, explainObstacle(vmsWouldWait, obstacle, service)), true
 	}

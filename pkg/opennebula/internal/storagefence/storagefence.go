@@ -23,12 +23,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
@@ -151,7 +151,7 @@ func obstacleOf(err error) opennebula.FenceObstacle {
 	if err == nil {
 		return opennebula.FenceObstacle{}
 	}
-	if failure, is := errors.AsType[*worker.Failure](err); is && failure.Code == worker.CodeNoCap {
+	if failure, is := errors.AsType[*fault.Failure](err); is && failure.Code == fault.CodeNoCap {
 		return opennebula.FenceObstacle{Kind: opennebula.FenceNoPermission, Detail: detailOf(failure)}
 	}
 	return opennebula.FenceObstacle{Kind: opennebula.FenceFailed, Detail: detailOf(err)}

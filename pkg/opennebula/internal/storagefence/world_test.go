@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
@@ -25,7 +25,7 @@ var (
 	linkOfN2   = netip.MustParseAddr("192.0.2.2")
 	storageIP  = netip.MustParseAddr("198.51.100.1") // from which n1 reaches Ceph
 	errBroken  = errors.New("broken")
-	errRefused = &worker.Failure{Code: worker.CodeNoCap, Message: "refused"}
+	errRefused = &fault.Failure{Code: fault.CodeNoCap, Message: "refused"}
 )
 
 const (

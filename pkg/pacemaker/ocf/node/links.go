@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 )
@@ -19,11 +18,6 @@ type Links interface {
 	Point(path, device string) error
 	// Remove removes the link if it exists.
 	Remove(path string) error
-}
-
-// DeviceLink returns the default path of the link to a service's block device.
-func DeviceLink(runDir string, service core.ServiceName) string {
-	return release.DeviceLink(runDir, service)
 }
 
 type symlinks struct{}

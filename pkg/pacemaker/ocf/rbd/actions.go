@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
@@ -204,7 +205,7 @@ func (a *agent) linkPath() string {
 	if a.device != "" {
 		return string(a.device)
 	}
-	return node.DeviceLink(string(a.runDir), a.name())
+	return release.DeviceLink(string(a.runDir), a.name())
 }
 
 // unlink removes the device link. It leaves any other kind of file at that path.

@@ -8,17 +8,18 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
 // CephHealth returns Ceph's health, with the OSDs on some nodes.
 func (d *Daemon) CephHealth(ctx context.Context, state *core.State, names ...core.NodeName) (ceph.Health, error) {
-	ask := &worker.Health{}
+	ask := &storage.Health{}
 	for _, node := range state.Spec.Nodes {
 		if slices.Contains(names, node.Name) {
 			node.BMC = nil // the helper needs no secrets
@@ -39,7 +40,7 @@ func (d *Daemon) SetNoOut(ctx context.Context, osds []string, set bool) error {
 	if len(osds) == 0 {
 		return nil
 	}
-	_, err := d.AskCeph(ctx, worker.Request{NoOut: &worker.NoOut{OSDs: osds, Set: set}})
+	_, err := d.AskCeph(ctx, worker.Request{NoOut: &storage.NoOut{OSDs: osds, Set: set}})
 	return err
 }
 
@@ -83,7 +84,7 @@ func (d *Daemon) WhyNeeded(ctx context.Context, state *core.State, view core.Vie
 	if !view.KeepsQuorumWithout(away...) {
 		return "the other nodes would have no quorum"
 	}
-	costs := &worker.Costs{}
+	costs := &storage.Costs{}
 	for _, node := range state.Spec.Nodes {
 		if slices.Contains(away, node.Name) {
 			costs.At = append(costs.At, node.Links...)
@@ -108,7 +109,7 @@ func ShuttingDown(state *core.State, now core.Time) []core.NodeName {
 	for _, name := range state.NodeNames() {
 		// The node's own announcement comes only when systemd stops keepone-shutdown.service.
 		wasTold := roll.Step == planned.StepReboot && roll.IsBusy(name, state.Nodes[name].BootID) && now.Sub(roll.Since) < shutdownTimeout
-		if wasTold || report.WasShutDown(state, name, now) {
+		if wasTold || diagnosis.WasShutDown(state, name, now) {
 			nodes = append(nodes, name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
@@ -15,7 +16,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
@@ -121,16 +121,16 @@ func Call[Out any](ctx context.Context, d *Daemon, method string, in any) (out O
 // that an operator has set is left unchanged.
 func (d *Daemon) ExpectLoss(ctx context.Context, node core.NodeName, lasts time.Duration) {
 	const by = "keepone"
-	for _, id := range []string{report.CardID(report.KindLost, node), report.CardID(report.KindDrained, node)} {
+	for _, id := range []string{diagnosis.CardID(diagnosis.KindLost, node), diagnosis.CardID(diagnosis.KindDrained, node)} {
 		_ = d.CommitChange(ctx, func(state *core.State) (core.Command, error) { // without it there is one more message
-			row, has := report.MuteTable.Get(state, id)
-			switch _, holds := report.Mutes(state, d.Cluster.Now())[id]; {
+			row, has := diagnosis.MuteTable.Get(state, id)
+			switch _, holds := diagnosis.Mutes(state, d.Cluster.Now())[id]; {
 			case holds && row.Value.By != by, !has && lasts == 0, holds && lasts > 0:
 				return nil, nil
 			case lasts == 0:
-				return report.MuteTable.Remove(state, id), nil
+				return diagnosis.MuteTable.Remove(state, id), nil
 			}
-			return report.MuteTable.Put(state, id, report.StoredMute{For: lasts, By: by})
+			return diagnosis.MuteTable.Put(state, id, diagnosis.StoredMute{For: lasts, By: by})
 		})
 	}
 }

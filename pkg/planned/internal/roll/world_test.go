@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
@@ -251,11 +251,11 @@ func (w *world) commit(row core.SetRow, err error) {
 }
 
 func (w *world) announceShutdown(node core.NodeName) {
-	w.commit(report.ShutdownTable.Put(&w.Has, string(node), struct{}{}))
+	w.commit(diagnosis.ShutdownTable.Put(&w.Has, string(node), struct{}{}))
 }
 
 func (w *world) isMuted(node core.NodeName) bool {
-	_, muted := report.Mutes(&w.Has, w.At)[report.CardID(report.KindLost, node)]
+	_, muted := diagnosis.Mutes(&w.Has, w.At)[diagnosis.CardID(diagnosis.KindLost, node)]
 	return muted
 }
 

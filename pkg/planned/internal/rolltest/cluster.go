@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -174,7 +175,7 @@ func (c *Cluster) Facts(context.Context) op.Facts {
 func (c *Cluster) askCeph(_ context.Context, r worker.Request) (worker.Response, error) {
 	switch {
 	case r.Costs != nil:
-		cost := &worker.Cost{}
+		cost := &storage.Cost{}
 		if c.CephCost != nil {
 			cost.Reason = c.CephCost(r.Costs.Names)
 		}

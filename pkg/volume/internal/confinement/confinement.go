@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -45,9 +46,9 @@ type Job struct {
 
 // Result is the Helper's only line.
 type Result struct {
-	Unsupported bool            `json:",omitempty"` // LXC was built without AppArmor
-	Compiled    []string        `json:",omitempty"` // those of Job.Dirs whose profile was missing or outdated
-	Failure     *worker.Failure `json:",omitempty"`
+	Unsupported bool           `json:",omitempty"` // LXC was built without AppArmor
+	Compiled    []string       `json:",omitempty"` // those of Job.Dirs whose profile was missing or outdated
+	Failure     *fault.Failure `json:",omitempty"`
 }
 
 // Register adds the preparation and its check to a daemon.

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -57,7 +57,7 @@ func FindOriginal(dir, lxcPath string) (Original, error) {
 		}
 	}
 	if auto := imported.value(autoStartKey); auto != "" && auto != "0" {
-		return "", &worker.Failure{Code: worker.CodeContainerConfig, Message: fmt.Sprintf(
+		return "", &fault.Failure{Code: fault.CodeContainerConfig, Message: fmt.Sprintf(
 			"the original of this front-end is not on this node, and would start again when its machine boots. Set %s = 0 in its config there, "+
 				"and in the copy that you pass to this command", autoStartKey)}
 	}
@@ -79,7 +79,7 @@ func (o Original) Disable(ctx context.Context, step func(string, ...any)) error 
 		return fmt.Errorf("find out whether the original container in %s runs: %w", dir, err)
 	}
 	if !slices.Contains(strings.Fields(string(out)), "STOPPED") {
-		return &worker.Failure{Code: worker.CodeContainerConfig, Message: fmt.Sprintf(
+		return &fault.Failure{Code: fault.CodeContainerConfig, Message: fmt.Sprintf(
 			"the original container in %s is running: stop it with `lxc-stop -P %s -n %s`, and import a new copy", dir, filepath.Dir(dir), filepath.Base(dir))}
 	}
 	if err := errors.Join(os.Rename(config, disabled), atomicfile.SyncDir(dir)); err != nil {

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // endMark is what GNU tar prints with --block-number when it reaches the blocks of zeros that end an archive. It also
@@ -30,7 +30,7 @@ func Unpack(ctx context.Context, from, to string) error {
 		err = extract(ctx, from, to)
 	}
 	if ran, is := errors.AsType[*drive.Error](err); is && strings.Contains(ran.Output, "No space left on device") {
-		return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
+		return &fault.Failure{Code: fault.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
 	}
 	if err == nil {
 		err = restoreConfig(to)
@@ -40,7 +40,7 @@ func Unpack(ctx context.Context, from, to string) error {
 	}
 	for _, name := range []string{"config", "rootfs"} {
 		if _, err := os.Stat(filepath.Join(to, name)); err != nil {
-			return &worker.Failure{Code: worker.CodeContainerConfig, Message: fmt.Sprintf(
+			return &fault.Failure{Code: fault.CodeContainerConfig, Message: fmt.Sprintf(
 				"%s has no %s at its top level: it must contain the container's config and rootfs", from, name)}
 		}
 	}
@@ -51,7 +51,7 @@ func extract(ctx context.Context, from, to string) error {
 	out, err := drive.RunDependent(ctx, "tar", "--extract", "--block-number", "--file", from, "--directory", to,
 		"--numeric-owner", "--same-owner", "--preserve-permissions", "--xattrs", "--xattrs-include=*", "--acls")
 	if err == nil && !bytes.Contains(out, []byte(endMark)) {
-		return &worker.Failure{Code: worker.CodeContainerConfig, Message: fmt.Sprintf(
+		return &fault.Failure{Code: fault.CodeContainerConfig, Message: fmt.Sprintf(
 			"%s is cut off, so files are missing: create or copy it again", from)}
 	}
 	return err

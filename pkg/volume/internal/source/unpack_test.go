@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/internal/base/fault"
 )
 
 const (
@@ -82,7 +82,7 @@ func TestDirectoryNeedsConfigAndRootfs(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(from, "rootfs"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := Unpack(t.Context(), from, t.TempDir()); !worker.HasCode(err, worker.CodeContainerConfig) {
+	if err := Unpack(t.Context(), from, t.TempDir()); !fault.HasCode(err, fault.CodeContainerConfig) {
 		t.Errorf("without a config: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(from, "config"), nil, 0o644); err != nil {

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -87,7 +89,7 @@ func (c *testCluster) startDaemon(name core.NodeName, nodeFile string) {
 	file, err := config.LoadNode(nodeFile)
 	c.must(err)
 	c.nodes[name] = &node{
-		name: name, nodeFile: file.Path, runDir: file.RunDir, saved: file.Ceph.User, user: worker.NewCephUser(file.Ceph.User, file.Ceph.Keyring),
+		name: name, nodeFile: file.Path, runDir: file.RunDir, saved: file.Ceph.User, user: storage.NewCephUser(file.Ceph.User, file.Ceph.Keyring),
 		cluster: c, unseal: c.Unseal, log: slog.New(slog.DiscardHandler),
 		checks: keyChecks{library: c.connect, kernel: func(_ context.Context, keyType cephkey.Type) error {
 			if name == c.oldKernel && keyType != cephkey.AES {
@@ -105,7 +107,7 @@ func (c *testCluster) grant(name core.NodeName) string {
 		s.Services = map[core.ServiceName]core.Service{"one": {Name: "one", Epoch: epoch, Grant: &core.Grant{Node: name, Epoch: epoch}}}
 	})
 	n := c.nodes[name]
-	plan := worker.Plan{Service: "one", Epoch: epoch, Volume: worker.Volume{Ceph: worker.Ceph{}.Following(n.user)}}
+	plan := worker.Plan{Service: "one", Epoch: epoch, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}}
 	n.beforeStart(&plan)
 	return plan.Volume.Ceph.User
 }
@@ -227,9 +229,9 @@ func (c *testCluster) connect(_ context.Context, user, path string, r worker.Req
 	case err != nil:
 		return worker.Response{}, err
 	case key != c.users[user]:
-		return worker.Response{}, &worker.Failure{Code: worker.CodeNoCap, Message: "Ceph refuses to connect"}
+		return worker.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "Ceph refuses to connect"}
 	case r.Check != nil && c.noBlock[user]:
-		return worker.Response{}, &worker.Failure{Code: worker.CodeNoCap, Message: "the keyring may not blocklist"}
+		return worker.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "the keyring may not blocklist"}
 	}
 	return worker.Response{Survey: &ceph.Survey{Access: ceph.Access{MarksDown: !c.noMarking[user]}}}, nil
 }

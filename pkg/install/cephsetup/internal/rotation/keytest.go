@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -27,7 +29,7 @@ type keyChecks struct {
 	kernel func(context.Context, cephkey.Type) error
 }
 
-func realChecks(helpers worker.Helpers, settings worker.Ceph) keyChecks {
+func realChecks(helpers worker.Helpers, settings storage.Ceph) keyChecks {
 	return keyChecks{
 		library: func(ctx context.Context, user, keyring string, r worker.Request) (worker.Response, error) {
 			ctx, cancel := clock.WithTimeout(ctx, requestTimeout+time.Second)
@@ -94,7 +96,7 @@ func (n *node) testKernel(ctx context.Context, state *core.State, key string) er
 
 // testLibrary runs the readiness check of each volume as the new user, and compares its permissions with the current user's.
 func (n *node) testLibrary(ctx context.Context, state *core.State, user, keyring string) error {
-	survey := worker.Request{Survey: &worker.Survey{}}
+	survey := worker.Request{Survey: &storage.Survey{}}
 	for _, svc := range cephServices(&state.Spec) {
 		survey.Survey.Volumes = append(survey.Survey.Volumes, svc.Volume)
 	}
@@ -117,8 +119,8 @@ func (n *node) testLibrary(ctx context.Context, state *core.State, user, keyring
 	}
 	for _, volume := range survey.Survey.Volumes {
 		_, err := n.checks.library(ctx, user, keyring, worker.Request{Check: &worker.Check{Volume: volume}})
-		var failure *worker.Failure
-		isNotCreatedYet := errors.As(err, &failure) && failure.Code == worker.CodeImageMissing
+		var failure *fault.Failure
+		isNotCreatedYet := errors.As(err, &failure) && failure.Code == fault.CodeImageMissing
 		if err != nil && !isNotCreatedYet {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
@@ -27,7 +28,7 @@ type node struct {
 	name     core.NodeName
 	nodeFile string
 	runDir   string
-	user     *worker.CephUser
+	user     *storage.CephUser
 	cluster  table.Cluster
 	unseal   func(sealed string) (string, error)
 	checks   keyChecks

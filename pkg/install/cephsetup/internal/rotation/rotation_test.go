@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
@@ -28,7 +29,7 @@ func TestOldUserStaysUntilTheSwitchover(t *testing.T) {
 	c.startDaemon("n1", c.nodes["n1"].nodeFile)
 	for _, restart := range []bool{true, false} {
 		n := c.nodes["n1"]
-		n.beforeStart(&worker.Plan{Service: "one", Epoch: 1, Restart: restart, Volume: worker.Volume{Ceph: worker.Ceph{}.Following(n.user)}})
+		n.beforeStart(&worker.Plan{Service: "one", Epoch: 1, Restart: restart, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}})
 		c.rotate(Options{}, console.ExitUnknown, "mapped with the old key")
 	}
 
@@ -54,7 +55,7 @@ func TestMappingWithoutRecordIsOld(t *testing.T) {
 	n := c.nodes["n1"]
 	c.must(os.Remove(n.mappingPath("one")))
 	c.rotate(Options{}, console.ExitUnknown, "mapped with the old key")
-	n.beforeStart(&worker.Plan{Service: "one", Epoch: 1, Restart: true, Volume: worker.Volume{Ceph: worker.Ceph{}.Following(n.user)}})
+	n.beforeStart(&worker.Plan{Service: "one", Epoch: 1, Restart: true, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}})
 	c.rotate(Options{}, console.ExitUnknown, "mapped with the old key")
 }
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
@@ -44,7 +44,7 @@ type result struct {
 // server changes the phase of a rotation. It runs on the node of the command, which need not be the leader.
 type server struct {
 	*requests.Server
-	user *worker.CephUser
+	user *storage.CephUser
 }
 
 // Register adds the rotation to keeponed.

@@ -3,9 +3,9 @@ package rotation
 import (
 	"fmt"
 
+	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // ownReport is part of a node's report while it has something to say about a rotation.
@@ -19,9 +19,9 @@ func (n *node) addOwn(own *op.Own) {
 }
 
 // Status is the rotation's part of a status.
-var Status = report.Feature{Problems: func(snapshot op.Snapshot, _ report.Status, problems *report.Problems) {
-	problems.Report(report.RankAtRisk, failedSwitches(snapshot)...)
-	problems.Report(report.RankNotice, unfinished(snapshot)...)
+var Status = diagnosis.Feature{Problems: func(snapshot op.Snapshot, _ diagnosis.Status, problems *diagnosis.Problems) {
+	problems.Report(diagnosis.RankAtRisk, failedSwitches(snapshot)...)
+	problems.Report(diagnosis.RankNotice, unfinished(snapshot)...)
 }}
 
 // doctorChecks returns the same findings as lines of `keepone doctor`.
@@ -39,17 +39,17 @@ func doctorChecks(snapshot op.Snapshot) []op.Check {
 	return checks
 }
 
-func failedSwitches(snapshot op.Snapshot) []report.Finding {
+func failedSwitches(snapshot op.Snapshot) []diagnosis.Finding {
 	r := load(&snapshot.State)
-	var findings []report.Finding
+	var findings []diagnosis.Finding
 	for _, name := range snapshot.State.NodeNames() {
 		found := ownReport.Of(snapshot.Facts.Own[name].Extra)
 		if found == nil || found.Problem == "" {
 			continue
 		}
-		findings = append(findings, report.Finding{
-			Kind: "ceph-user", Subject: report.AboutNode(name),
-			Title: report.It("can't switch to Ceph's user client.%s", r.Current), Cause: found.Problem,
+		findings = append(findings, diagnosis.Finding{
+			Kind: "ceph-user", Subject: diagnosis.AboutNode(name),
+			Title: diagnosis.It("can't switch to Ceph's user client.%s", r.Current), Cause: found.Problem,
 			Effect: "The node can't take over a service with the old key once the old user is deleted",
 			Steps:  []string{"correct the cause, and the node switches by itself"},
 		})
@@ -58,10 +58,10 @@ func failedSwitches(snapshot op.Snapshot) []report.Finding {
 }
 
 // unfinished returns a finding while a rotation is in progress. No step of a rotation runs without an operator.
-func unfinished(snapshot op.Snapshot) []report.Finding {
+func unfinished(snapshot op.Snapshot) []diagnosis.Finding {
 	r := load(&snapshot.State)
-	finding := report.Finding{
-		Kind: "ceph-key-rotation", Subject: report.AboutCluster(), Title: report.Complete("the rotation of the Ceph key is unfinished"),
+	finding := diagnosis.Finding{
+		Kind: "ceph-key-rotation", Subject: diagnosis.AboutCluster(), Title: diagnosis.Complete("the rotation of the Ceph key is unfinished"),
 	}
 	switch r.Phase {
 	case phaseNone:
@@ -76,7 +76,7 @@ func unfinished(snapshot op.Snapshot) []report.Finding {
 		finding.Cause = fmt.Sprintf("Ceph may still accept the old key of client.%s", r.From)
 		finding.Steps = []string{finishAdvice(snapshot, r)}
 	}
-	return []report.Finding{finding}
+	return []diagnosis.Finding{finding}
 }
 
 func finishAdvice(snapshot op.Snapshot, r Rotation) string {

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 )
 
 type nexus struct {

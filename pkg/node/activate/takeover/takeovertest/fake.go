@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Fake is an RBD image in memory with what matters to a take-over: a lock that stops nobody's writes by itself,
@@ -113,9 +113,9 @@ func (h *fakeHolder) Lock(context.Context) error {
 	defer h.f.mu.Unlock()
 	switch {
 	case h.cut():
-		return &worker.Failure{Code: worker.CodeBlocklisted, Message: "this client has been cut off"}
+		return &fault.Failure{Code: fault.CodeBlocklisted, Message: "this client has been cut off"}
 	case h.f.owner != "" && h.f.owner != h.address:
-		return &worker.Failure{Code: worker.CodeImageStranger, Message: "locked by " + h.f.owner}
+		return &fault.Failure{Code: fault.CodeImageStranger, Message: "locked by " + h.f.owner}
 	}
 	h.f.owner, h.locked = h.address, true
 	return nil

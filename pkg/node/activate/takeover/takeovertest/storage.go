@@ -5,9 +5,10 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Member is one node at a volume.
@@ -21,22 +22,22 @@ type Member struct {
 type members struct{ a, b, c Member }
 
 // after returns the cut-off request for an epoch, after these holders.
-func after(epoch core.Epoch, lost ...Member) worker.CutOff {
-	order := worker.CutOff{Epoch: epoch}
+func after(epoch core.Epoch, lost ...Member) storage.CutOff {
+	order := storage.CutOff{Epoch: epoch}
 	for _, m := range lost {
 		order.Addresses = append(order.Addresses, m.Address)
 	}
 	return order
 }
 
-func cutOffBy(t *testing.T, m Member, order worker.CutOff) error {
+func cutOffBy(t *testing.T, m Member, order storage.CutOff) error {
 	t.Helper()
 	_, err := m.CutOff(t.Context(), order)
 	return err
 }
 
 func isAhead(err error) bool {
-	return worker.HasCode(err, worker.CodeEpochAhead)
+	return fault.HasCode(err, fault.CodeEpochAhead)
 }
 
 // RunStorage is the table for every kind of storage. fresh returns a function that adds a node to a new volume. In

@@ -7,9 +7,10 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // World provides one fresh image, and creates clients for it.
@@ -74,15 +75,15 @@ func wantRead(t *testing.T, h Holder, index int, want string) {
 	}
 }
 
-func wantCode(t *testing.T, err error, want worker.Code) {
+func wantCode(t *testing.T, err error, want fault.Code) {
 	t.Helper()
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if !errors.As(err, &failure) || failure.Code != want {
 		t.Fatalf("error %v, want code %s", err, want)
 	}
 }
 
-func cutOff(t *testing.T, img takeover.Image, order worker.CutOff) worker.CutOffDid {
+func cutOff(t *testing.T, img takeover.Image, order storage.CutOff) storage.CutOffDid {
 	t.Helper()
 	did, err := takeover.CutOff(t.Context(), img, order)
 	if err != nil {
@@ -101,7 +102,7 @@ func lateWrite(t *testing.T, _ netip.Addr, w World) {
 	for i := range 8 {
 		write(t, old, i, "old1")
 	}
-	did := cutOff(t, w.Control(t), worker.CutOff{Epoch: 2, Addresses: []string{old.Address()}})
+	did := cutOff(t, w.Control(t), storage.CutOff{Epoch: 2, Addresses: []string{old.Address()}})
 	if len(did.Broken) != 1 || len(did.Blocklisted) != 1 || did.OSDMapEpoch == 0 {
 		t.Fatalf("cut off did %+v", did)
 	}
@@ -133,7 +134,7 @@ func breakAlone(t *testing.T, _ netip.Addr, w World) {
 	write(t, old, 0, "old1")
 	img := w.Control(t)
 	// The watch stays without a blocklist, so the response names it: that alone voids the proof.
-	did, err := takeover.CutOff(t.Context(), noBlocklist{img}, worker.CutOff{Epoch: 2, Addresses: []string{old.Address()}})
+	did, err := takeover.CutOff(t.Context(), noBlocklist{img}, storage.CutOff{Epoch: 2, Addresses: []string{old.Address()}})
 	if err == nil && len(did.Watchers) == 0 {
 		t.Fatal("a cut without blocklist looks like a proof")
 	}
@@ -150,7 +151,7 @@ func breakAlone(t *testing.T, _ netip.Addr, w World) {
 
 func committedAddress(t *testing.T, _ netip.Addr, w World) {
 	// The old holder's client is gone, its lock too: its address is cut off all the same.
-	did := cutOff(t, w.Control(t), worker.CutOff{Epoch: 5, Addresses: []string{"192.0.2.7:0/77"}})
+	did := cutOff(t, w.Control(t), storage.CutOff{Epoch: 5, Addresses: []string{"192.0.2.7:0/77"}})
 	if len(did.Blocklisted) != 1 || len(did.Broken) != 0 {
 		t.Fatalf("cut off did %+v", did)
 	}
@@ -161,7 +162,7 @@ func ownerFromOldHolder(t *testing.T, ip netip.Addr, w World) {
 	old := w.Holder(t)
 	acquire(t, old, 1)
 	// Mapped, but lost before its address was committed.
-	did := cutOff(t, w.Control(t), worker.CutOff{Epoch: 2, From: []netip.Addr{ip}})
+	did := cutOff(t, w.Control(t), storage.CutOff{Epoch: 2, From: []netip.Addr{ip}})
 	if len(did.Broken) != 1 {
 		t.Fatalf("cut off did %+v", did)
 	}
@@ -176,7 +177,7 @@ func ownerFromOldHolder(t *testing.T, ip netip.Addr, w World) {
 func openedOnly(t *testing.T, ip netip.Addr, w World) {
 	// Paused before it locks: its watch is cut off too, and it finds the epoch or its own blocklisting.
 	old := w.Holder(t)
-	cutOff(t, w.Control(t), worker.CutOff{Epoch: 2, From: []netip.Addr{ip}})
+	cutOff(t, w.Control(t), storage.CutOff{Epoch: 2, From: []netip.Addr{ip}})
 	if err := takeover.Acquire(t.Context(), old, 1, ready); err == nil {
 		t.Fatal("a client of the old holder's acquired after it was cut off")
 	}
@@ -186,7 +187,7 @@ func openedOnly(t *testing.T, ip netip.Addr, w World) {
 // cutOffWritesEpoch: a client that takes the lock after the last check finds the next grant's epoch (I2).
 func cutOffWritesEpoch(t *testing.T, _ netip.Addr, w World) {
 	img := w.Control(t)
-	cutOff(t, img, worker.CutOff{Epoch: 6, Addresses: []string{"192.0.2.7:0/77"}})
+	cutOff(t, img, storage.CutOff{Epoch: 6, Addresses: []string{"192.0.2.7:0/77"}})
 	if carried, err := img.RaiseEpoch(t.Context(), 1); err != nil || carried != 6 {
 		t.Errorf("the image carries epoch %d, %v", carried, err)
 	}
@@ -195,10 +196,10 @@ func cutOffWritesEpoch(t *testing.T, _ netip.Addr, w World) {
 func stranger(t *testing.T, _ netip.Addr, w World) {
 	other := w.Holder(t)
 	acquire(t, other, 1)
-	_, err := takeover.CutOff(t.Context(), w.Control(t), worker.CutOff{
+	_, err := takeover.CutOff(t.Context(), w.Control(t), storage.CutOff{
 		Epoch: 2, Addresses: []string{"192.0.2.7:0/77"}, From: []netip.Addr{netip.MustParseAddr("192.0.2.7")},
 	})
-	wantCode(t, err, worker.CodeImageStranger)
+	wantCode(t, err, fault.CodeImageStranger)
 	write(t, other, 0, "fine") // nothing was touched
 	wantRead(t, other, 0, "fine")
 }
@@ -208,9 +209,9 @@ func epochAhead(t *testing.T, _ netip.Addr, w World) {
 	if carried, err := img.RaiseEpoch(t.Context(), 9); err != nil || carried != 9 {
 		t.Fatalf("raise: %d, %v", carried, err)
 	}
-	_, err := takeover.CutOff(t.Context(), img, worker.CutOff{Epoch: 8, Addresses: []string{"192.0.2.7:0/77"}})
-	wantCode(t, err, worker.CodeEpochAhead)
-	wantCode(t, takeover.Acquire(t.Context(), w.Holder(t), 8, ready), worker.CodeEpochAhead)
+	_, err := takeover.CutOff(t.Context(), img, storage.CutOff{Epoch: 8, Addresses: []string{"192.0.2.7:0/77"}})
+	wantCode(t, err, fault.CodeEpochAhead)
+	wantCode(t, takeover.Acquire(t.Context(), w.Holder(t), 8, ready), fault.CodeEpochAhead)
 	acquire(t, w.Holder(t), 9) // the refused one gave the lock back
 }
 
@@ -231,7 +232,7 @@ func epochRisesBeforeLock(t *testing.T, _ netip.Addr, w World) {
 		_, err := img.RaiseEpoch(ctx, 3)
 		return err
 	})
-	wantCode(t, err, worker.CodeEpochAhead)
+	wantCode(t, err, fault.CodeEpochAhead)
 	acquire(t, w.Holder(t), 3)
 }
 
@@ -239,14 +240,14 @@ func liveHolder(t *testing.T, _ netip.Addr, w World) {
 	live := w.Holder(t)
 	acquire(t, live, 1)
 	next := w.Holder(t)
-	wantCode(t, takeover.Acquire(t.Context(), next, 1, ready), worker.CodeImageStranger)
+	wantCode(t, takeover.Acquire(t.Context(), next, 1, ready), fault.CodeImageStranger)
 	write(t, live, 0, "fine")
 }
 
 func again(t *testing.T, _ netip.Addr, w World) {
 	old := w.Holder(t)
 	acquire(t, old, 1)
-	order := worker.CutOff{Epoch: 2, Addresses: []string{old.Address()}}
+	order := storage.CutOff{Epoch: 2, Addresses: []string{old.Address()}}
 	img := w.Control(t)
 	cutOff(t, img, order)
 	cutOff(t, img, order) // as the new holder repeats it
@@ -262,14 +263,14 @@ func cutOffKeeps(t *testing.T, img takeover.Image, h Holder) {
 	if _, err := img.RaiseEpoch(t.Context(), 3); err != nil {
 		t.Fatal(err)
 	}
-	_, err := takeover.CutOff(t.Context(), img, worker.CutOff{Epoch: 2, Addresses: []string{h.Address()}})
-	wantCode(t, err, worker.CodeEpochAhead)
+	_, err := takeover.CutOff(t.Context(), img, storage.CutOff{Epoch: 2, Addresses: []string{h.Address()}})
+	wantCode(t, err, fault.CodeEpochAhead)
 	write(t, h, 0, "new2")
 }
 
 func notReady(t *testing.T, _ netip.Addr, w World) {
-	buried := &worker.Failure{Code: worker.CodeTombstone, Message: "stopped"}
+	buried := &fault.Failure{Code: fault.CodeTombstone, Message: "stopped"}
 	err := takeover.Acquire(t.Context(), w.Holder(t), 1, func(context.Context) error { return buried })
-	wantCode(t, err, worker.CodeTombstone)
+	wantCode(t, err, fault.CodeTombstone)
 	acquire(t, w.Holder(t), 1)
 }
