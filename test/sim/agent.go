@@ -121,7 +121,7 @@ func (h agentParts) Duplicate(ctx context.Context, _ core.NetworkSpec) (agent.Ad
 }
 
 // Announce implements agent.Net.
-func (agentParts) Announce(context.Context, agent.Announcement, func() bool) {}
+func (agentParts) Announce(context.Context, agent.Announcement, func() bool, func() bool) {}
 
 // Probe implements agent.Prober.
 func (h agentParts) Probe(ctx context.Context, svc core.ServiceSpec) error {

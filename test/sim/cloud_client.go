@@ -164,3 +164,8 @@ func (o onedOf) Lock(ctx context.Context, vm int, level oned.Lock) error {
 }
 
 func (o onedOf) Unlock(ctx context.Context, vm int) error { return o.Lock(ctx, vm, oned.Unlocked) }
+
+func (onedOf) Version(context.Context) (string, error) { return "6.10.0", nil }
+
+// ResetReady does nothing, because the VMs of the simulator do not report READY.
+func (onedOf) ResetReady(context.Context, int) error { return nil }

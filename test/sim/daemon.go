@@ -404,9 +404,11 @@ func (d *daemon) image(volume core.VolumeSpec) *image {
 // host has everything that a start needs of a node.
 type host struct{}
 
-func (host) HasBridge(string) bool                             { return true }
-func (host) MapsVolumes(context.Context) error                 { return nil }
-func (host) VolumeFull(context.Context, core.ServiceName) bool { return false }
+func (host) CheckNetwork(context.Context, core.NetworkSpec) error { return nil }
+func (host) HasLibraryDevices() error                             { return nil }
+func (host) HasBridge(string) bool                                { return true }
+func (host) MapsVolumes(context.Context) error                    { return nil }
+func (host) VolumeFull(context.Context, core.ServiceName) bool    { return false }
 
 func (r *raft) voterNames() []core.NodeName {
 	names := make([]core.NodeName, len(r.voters))

@@ -133,3 +133,6 @@ func (c *cloud) destroy(g *guest, p *guestCopy) {
 	}
 	h.vmsDue = min(h.vmsDue, w.now+noticeDelay)
 }
+
+// Announce does nothing, because the switches of the simulator do not learn MAC addresses.
+func (fencedHost) Announce(context.Context, []int) error { return nil }

@@ -85,3 +85,7 @@ func (c clientNetwork) Reaches(_ context.Context, _ string, addr netip.Addr) (bo
 func serviceNetworkSpec(i int) core.NetworkSpec {
 	return core.NetworkSpec{Bridge: serviceBridge, Gateway: router, Addresses: []netip.Prefix{netip.PrefixFrom(serviceAddr(i), 24)}}
 }
+
+func (c clientNetwork) ReachesAt(ctx context.Context, bridge string, addr netip.Addr, _ string) (bool, error) {
+	return c.Reaches(ctx, bridge, addr)
+}

@@ -99,8 +99,6 @@ func (k kernel) MarkContested(name core.ServiceName, epoch core.Epoch, run int) 
 	return release.Mark(k.runDir, name, epoch, run, release.MarkAddressConflict, "an old holder's kernel answers for its addresses")
 }
 
-var _ agent.Pauses = kernel{}
-
 // AllowPause implements agent.Pauses.
 func (k kernel) AllowPause(r release.Record) error {
 	return release.Mark(k.runDir, r.Service, r.Epoch, r.Run, release.MarkPausable, "")

@@ -49,12 +49,6 @@ func (a *App) newCephNotifier() cephnotify.Notifier {
 // cephMachine implements cephnotify.Machine.
 type cephMachine struct{ overrides *cephmon.Overrides }
 
-var (
-	_ cephnotify.SilentMachine   = cephMachine{}
-	_ cephnotify.CommitShortener = cephMachine{}
-	_ cephnotify.LocalOSDs       = cephMachine{}
-)
-
 func (c cephMachine) monitors() []cephmon.Monitor {
 	var all []cephmon.Monitor
 	for _, socket := range cephmon.LocalSockets() {

@@ -185,8 +185,6 @@ func (host) HasBridge(name string) bool {
 
 func (host) MapsVolumes(ctx context.Context) error { return dmcache.CheckKernel(ctx, nil) }
 
-var _ readiness.LibraryHost = host{}
-
 // HasLibraryDevices needs no modprobe: systemd creates both files for modules that are installed, and the kernel
 // loads a module when its file is opened.
 func (host) HasLibraryDevices() error {

@@ -10,8 +10,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
-var _ readiness.NetworkChecker = host{}
-
 // CheckNetwork implements readiness.NetworkChecker.
 func (host) CheckNetwork(ctx context.Context, network core.NetworkSpec) error {
 	return readiness.CheckLocalNetwork(ctx, network)

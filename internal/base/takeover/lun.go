@@ -25,19 +25,15 @@ type Unit interface {
 	// Register replaces the key of each path with key. The key 0 removes the registration.
 	Register(ctx context.Context, key Key) error
 	// Preempt removes another key from all paths of all nodes, and takes their reservation. It also aborts their
-	// commands, unless the Unit is an AbortTester that can't.
+	// commands, if the target can.
 	Preempt(ctx context.Context, own, other Key) error
+	// CanAbort reports whether the target has PREEMPT AND ABORT. After a plain PREEMPT, it still executes the writes that it has
+	// already accepted. CanAbort changes nothing, and its result is reliable while own is registered.
+	CanAbort(ctx context.Context, own Key) (bool, error)
 	Reserve(ctx context.Context, own Key) error
 	// Epoch and SetEpoch use the LUN's own area. Only a registered node can write it.
 	Epoch(ctx context.Context) (core.Epoch, error)
 	SetEpoch(ctx context.Context, epoch core.Epoch) error
-}
-
-// AbortTester is a Unit whose target may lack PREEMPT AND ABORT. After a plain PREEMPT, the target still executes the
-// writes that it has already accepted.
-type AbortTester interface {
-	// CanAbort changes nothing. Its result is reliable while own is registered.
-	CanAbort(ctx context.Context, own Key) (bool, error)
 }
 
 // Reservation is the state of a LUN.
@@ -104,11 +100,7 @@ func (l LUN) expectProof(ctx context.Context, own Key) error {
 }
 
 func (l LUN) requireAbort(ctx context.Context, own Key) error {
-	tester, ok := l.Unit.(AbortTester)
-	if !ok {
-		return nil
-	}
-	aborts, err := tester.CanAbort(ctx, own)
+	aborts, err := l.Unit.CanAbort(ctx, own)
 	if err == nil && !aborts {
 		return noProof(ErrNoAbort)
 	}

@@ -248,9 +248,6 @@ type peerConn struct {
 	once   sync.Once
 }
 
-// Peer returns the name in the peer's certificate.
-func (c *peerConn) Peer() core.NodeName { return c.peer.Name }
-
 func (c *peerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.noteError(err)

@@ -291,7 +291,7 @@ func TestRemovalEndsConnections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		accepted, err := stream.Accept()
+		accepted, _, err := stream.Accept()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,14 +13,14 @@ import (
 type Stream struct {
 	self   core.NodeName
 	dialer *Dialer
-	in     chan net.Conn
+	in     chan *closeConn
 	done   chan struct{}
 	once   sync.Once
 }
 
 // NewStream accepts Raft's connections from mux and opens them with dialer.
 func NewStream(self core.NodeName, mux *Mux, dialer *Dialer) *Stream {
-	s := &Stream{self: self, dialer: dialer, in: make(chan net.Conn), done: make(chan struct{})}
+	s := &Stream{self: self, dialer: dialer, in: make(chan *closeConn), done: make(chan struct{})}
 	mux.Handle(pki.ProtoRaft, s.serve)
 	return s
 }
@@ -38,14 +38,13 @@ func (s *Stream) serve(_ core.NodeName, conn net.Conn) {
 	}
 }
 
-// Accept waits for a connection from another member's Raft. The connection's Peer method returns
-// the member's name.
-func (s *Stream) Accept() (net.Conn, error) {
+// Accept waits for a connection from another member's Raft, and returns it with the member's name.
+func (s *Stream) Accept() (net.Conn, core.NodeName, error) {
 	select {
 	case c := <-s.in:
-		return c, nil
+		return c, c.peer.Name, nil
 	case <-s.done:
-		return nil, net.ErrClosed
+		return nil, "", net.ErrClosed
 	}
 }
 

@@ -49,27 +49,29 @@ type Machine interface {
 	// ReplaceQuorum has the monitors elect a leader if one at the addresses is in their quorum. It
 	// does nothing on a node without a monitor.
 	ReplaceQuorum(ctx context.Context, off []netip.Addr) error
-}
-
-// CommitShortener is an optional part of Machine.
-type CommitShortener interface {
 	// ShortenCommits makes the monitors on this node commit each change of their maps at once, until restore is called.
 	// It returns restore also with an error.
 	ShortenCommits(ctx context.Context) (restore func() error, err error)
-}
-
-// ClientBlocker is an optional part of OSDs.
-type ClientBlocker interface {
-	// MarkDead is Up with markDown. If it marks an OSD, it also adds the clients to the blocklist, in the same change of
-	// Ceph's map.
-	MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error)
+	// MonitorResponds reports whether a monitor of Ceph responds at one of the addresses.
+	MonitorResponds(ctx context.Context, at []netip.Addr) bool
+	// CallElection is ReplaceQuorum with the monitors' own timeout, which outlasts the lease of a monitor that still runs.
+	CallElection(ctx context.Context, at []netip.Addr) error
+	// HasOSDs reports whether an OSD runs on this node.
+	HasOSDs() bool
+	// FetchMaps makes each OSD on this node fetch the newest map from the monitors. An OSD that is down in that map rejoins.
+	FetchMaps(ctx context.Context) error
 }
 
 // OSDs is a new connection with Ceph.
 type OSDs interface {
-	// Up returns the OSDs at the addresses that are up for Ceph, and marks them down and dead if
-	// markDown is set.
-	Up(ctx context.Context, at []netip.Addr, markDown bool) ([]string, error)
+	// Up returns the OSDs at the addresses that are up for Ceph.
+	Up(ctx context.Context, at []netip.Addr) ([]string, error)
+	// MarkDead is like Up, and marks those OSDs down and dead. If it marks one, it also adds the clients to the blocklist,
+	// in the same change of Ceph's map.
+	MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error)
+	// MarkSilentDown marks the OSDs at the addresses down, but not dead, unless one of them responds. It returns those that
+	// it has marked.
+	MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error)
 	Close()
 }
 
@@ -85,10 +87,10 @@ type Notifier struct {
 	MoreAddresses func(*core.State, core.NodeName) []netip.Addr
 	// Placement is kept up to date by Run. If it is nil, Ceph is queried at once after each proof.
 	Placement *Placement
-	// Propose commits the record of a mark. If it is nil, OSDs are marked down only after a proof.
+	// Propose commits the record of a mark.
 	Propose func(context.Context, core.Command) (core.Outcome, error)
-	// LastStall returns when Ceph last left this node's check of a volume without a response. If it is set, and Machine
-	// implements LocalOSDs, the OSDs on the node Self are told when Ceph has marked them down.
+	// LastStall returns when Ceph last left this node's check of a volume without a response. After that, the OSDs on
+	// the node Self are told when Ceph has marked them down.
 	LastStall func() time.Time
 	Self      core.NodeName
 }
@@ -105,15 +107,12 @@ func (n Notifier) Run(ctx context.Context) {
 	for _, down := range before.DownNodes() {
 		notifiedDown[down.Name] = down.Since
 	}
-	machine, handlesSilence := n.Machine.(SilentMachine)
 	var group clock.Group
 	defer group.Wait()
 	if n.Placement != nil {
 		group.Go(ctx, func(ctx context.Context) { n.Placement.survey(ctx, n) })
 	}
-	if local, ok := n.Machine.(LocalOSDs); ok && n.LastStall != nil {
-		group.Go(ctx, func(ctx context.Context) { n.refreshOSDs(ctx, local) })
-	}
+	group.Go(ctx, n.refreshOSDs)
 	for ctx.Err() == nil {
 		state, changed := n.Watch()
 		for _, off := range state.OffNodes() {
@@ -130,8 +129,8 @@ func (n Notifier) Run(ctx context.Context) {
 			notifiedDown[down.Name] = down.Since
 			isNew := !wasNotified || since != down.Since
 			isRecent := isNew && n.Now().Sub(down.Since) < window
-			if handlesSilence && isRecent && !state.Maintenance.On {
-				group.Go(ctx, func(ctx context.Context) { n.notifySilent(ctx, machine, n.withAllAddresses(&state, down)) })
+			if isRecent && !state.Maintenance.On {
+				group.Go(ctx, func(ctx context.Context) { n.notifySilent(ctx, n.withAllAddresses(&state, down)) })
 			}
 		}
 		_, _ = clock.Wait(ctx, clock.Ever, changed)
@@ -167,24 +166,19 @@ func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 
 // hurryMonitors starts an election without the lost node's monitor, and shortens the monitors' commits for some seconds.
 func (n Notifier) hurryMonitors(ctx context.Context, off core.OffNode, log *slog.Logger) {
-	shortener, shortens := n.Machine.(CommitShortener)
-	if shortens {
-		restore, err := shortener.ShortenCommits(ctx)
-		if err != nil {
-			log.Info("can't shorten the commits of Ceph's monitor: each change of its maps takes up to a second", "err", err)
-		}
-		defer func() {
-			if err := restore(); err != nil {
-				log.Warn("can't restore the settings of Ceph's monitor: trying again later", "err", err)
-			}
-		}()
+	restore, err := n.Machine.ShortenCommits(ctx)
+	if err != nil {
+		log.Info("can't shorten the commits of Ceph's monitor: each change of its maps takes up to a second", "err", err)
 	}
+	defer func() {
+		if err := restore(); err != nil {
+			log.Warn("can't restore the settings of Ceph's monitor: trying again later", "err", err)
+		}
+	}()
 	if err := n.Machine.ReplaceQuorum(ctx, off.Addresses); err != nil {
 		log.Info("can't speed up the election of Ceph's monitors without a node that is off: they use their own timeouts", "err", err)
 	}
-	if shortens {
-		_ = clock.Pause(ctx, shortCommitsFor)
-	}
+	_ = clock.Pause(ctx, shortCommitsFor)
 }
 
 // awaitDown returns true once no OSD of the lost node is up for Ceph. On the leader it marks them down.
@@ -196,7 +190,7 @@ func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Log
 	pause := firstPause
 	allowed := true
 	for ctx.Err() == nil && n.stillOff(off) {
-		up, err := osds.Up(ctx, off.Addresses, false)
+		up, err := osds.Up(ctx, off.Addresses)
 		// Check the node again, because the query has waited for the monitors' election. An OSD that is down already is
 		// marked too: without a proof it was not marked dead.
 		marks := err == nil && allowed && n.Leads() && n.stillOff(off)
@@ -229,12 +223,8 @@ func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Log
 
 // markDead marks the node's OSDs down and dead, and blocklists the clients that the next holders would blocklist a moment later.
 func (n Notifier) markDead(ctx context.Context, osds OSDs, off core.OffNode) ([]string, error) {
-	blocker, blocks := osds.(ClientBlocker)
-	if !blocks {
-		return osds.Up(ctx, off.Addresses, true)
-	}
 	state, _ := n.Watch()
-	return blocker.MarkDead(ctx, off.Addresses, lostClients(&state, off.BootID))
+	return osds.MarkDead(ctx, off.Addresses, lostClients(&state, off.BootID))
 }
 
 // lostClients returns the Ceph clients of the grants that a boot has lost.

@@ -73,7 +73,24 @@ func (c *cluster) ReplaceQuorum(context.Context, []netip.Addr) error {
 	return nil
 }
 
-func (c *cluster) Up(_ context.Context, at []netip.Addr, markDown bool) ([]string, error) {
+func (*cluster) ShortenCommits(context.Context) (func() error, error) {
+	return func() error { return nil }, nil
+}
+func (*cluster) MonitorResponds(context.Context, []netip.Addr) bool             { return true }
+func (*cluster) CallElection(context.Context, []netip.Addr) error               { return nil }
+func (*cluster) MarkSilentDown(context.Context, []netip.Addr) ([]string, error) { return nil, nil }
+func (*cluster) HasOSDs() bool                                                  { return false }
+func (*cluster) FetchMaps(context.Context) error                                { return nil }
+
+func (c *cluster) Up(_ context.Context, at []netip.Addr) ([]string, error) {
+	return c.osdsAt(at, false)
+}
+
+func (c *cluster) MarkDead(_ context.Context, at []netip.Addr, _ []string) ([]string, error) {
+	return c.osdsAt(at, true)
+}
+
+func (c *cluster) osdsAt(at []netip.Addr, markDown bool) ([]string, error) {
 	defer c.lock()()
 	if c.away > 0 {
 		c.away--
@@ -94,11 +111,12 @@ func (c *cluster) Up(_ context.Context, at []netip.Addr, markDown bool) ([]strin
 
 func (c *cluster) notifier() Notifier {
 	return Notifier{
-		Watch:   func() (core.State, <-chan struct{}) { defer c.lock()(); return c.state, c.changed },
-		Now:     func() core.Time { return core.Time(time.Since(c.began)) },
-		Leads:   func() bool { defer c.lock()(); return c.leads },
-		Propose: c.propose,
-		Machine: c, Connect: func() OSDs { return c }, Log: slog.New(slog.DiscardHandler),
+		Watch:     func() (core.State, <-chan struct{}) { defer c.lock()(); return c.state, c.changed },
+		Now:       func() core.Time { return core.Time(time.Since(c.began)) },
+		Leads:     func() bool { defer c.lock()(); return c.leads },
+		Propose:   c.propose,
+		LastStall: func() time.Time { return time.Time{} },
+		Machine:   c, Connect: func() OSDs { return c }, Log: slog.New(slog.DiscardHandler),
 	}
 }
 
@@ -195,7 +213,7 @@ func TestOffBefore(t *testing.T) {
 	})
 }
 
-// hurried is a cluster whose Ceph has the optional parts.
+// hurried is a cluster that records short commits and blocklisted clients.
 type hurried struct {
 	*cluster
 	short      []time.Duration // when the commits were shortened and restored
@@ -211,14 +229,14 @@ func (h *hurried) ShortenCommits(context.Context) (func() error, error) {
 	}, nil
 }
 
-func (h *hurried) Up(ctx context.Context, at []netip.Addr, markDown bool) ([]string, error) {
+func (h *hurried) Up(ctx context.Context, at []netip.Addr) ([]string, error) {
 	defer h.afterQuery()
-	return h.cluster.Up(ctx, at, markDown)
+	return h.cluster.Up(ctx, at)
 }
 
 func (h *hurried) MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error) {
 	h.blocked = clients
-	return h.cluster.Up(ctx, at, true)
+	return h.cluster.MarkDead(ctx, at, clients)
 }
 
 // lose proves node b off, and runs a Notifier for some time. afterQuery runs when Ceph has responded.

@@ -57,7 +57,7 @@ func (n Notifier) osdsOnNodes(ctx context.Context) ([]string, error) {
 	}
 	osds := n.Connect()
 	defer osds.Close()
-	return osds.Up(ctx, addresses, false)
+	return osds.Up(ctx, addresses)
 }
 
 // addressesOf returns all addresses at which a node's OSDs may listen.

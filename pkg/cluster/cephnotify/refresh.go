@@ -19,25 +19,17 @@ const (
 	refreshFor = 2 * time.Minute
 )
 
-// LocalOSDs is an optional part of Machine.
-type LocalOSDs interface {
-	// HasOSDs reports whether an OSD runs on this node.
-	HasOSDs() bool
-	// FetchMaps makes each OSD on this node fetch the newest map from the monitors. An OSD that is down in that map rejoins.
-	FetchMaps(ctx context.Context) error
-}
-
 // refreshOSDs makes this node's OSDs fetch the newest map if Ceph has marked them all down during a stall, or shortly after
 // one. It runs until ctx is done.
-func (n Notifier) refreshOSDs(ctx context.Context, local LocalOSDs) {
+func (n Notifier) refreshOSDs(ctx context.Context) {
 	logged := false // since the OSDs were last up
 	for clock.Pause(ctx, refreshEvery) == nil {
-		isSuspect := clock.Since(ctx, n.LastStall()) < refreshFor && local.HasOSDs()
+		isSuspect := clock.Since(ctx, n.LastStall()) < refreshFor && n.Machine.HasOSDs()
 		if !isSuspect || !n.ownOSDsAreDown(ctx) {
 			logged = false
 			continue
 		}
-		err := local.FetchMaps(ctx)
+		err := n.Machine.FetchMaps(ctx)
 		if logged {
 			continue
 		}
@@ -56,6 +48,6 @@ func (n Notifier) ownOSDsAreDown(ctx context.Context) bool {
 	state, _ := n.Watch()
 	osds := n.Connect()
 	defer osds.Close()
-	up, err := osds.Up(ctx, n.addressesOf(&state, n.Self), false)
+	up, err := osds.Up(ctx, n.addressesOf(&state, n.Self))
 	return err == nil && len(up) == 0
 }

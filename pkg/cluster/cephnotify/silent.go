@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"slices"
 
 	"github.com/keepone-ha/keepone/internal/base/fault"
@@ -17,33 +16,18 @@ import (
 // itself, and Ceph still waits for the leases of the lost daemons. Daemons that respond are left alone, because the node may
 // be silent only to keepone.
 
-// SilentMachine is an optional part of Machine.
-type SilentMachine interface {
-	// MonitorResponds reports whether a monitor of Ceph responds at one of the addresses.
-	MonitorResponds(ctx context.Context, at []netip.Addr) bool
-	// CallElection is ReplaceQuorum with the monitors' own timeout, which outlasts the lease of a monitor that still runs.
-	CallElection(ctx context.Context, at []netip.Addr) error
-}
-
-// SilentOSDs is an optional part of OSDs.
-type SilentOSDs interface {
-	// MarkSilentDown marks the OSDs at the addresses down, but not dead, unless one of them responds. It returns those that
-	// it has marked.
-	MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error)
-}
-
 // notifySilent stops early if the node is heard again or proven off.
-func (n Notifier) notifySilent(ctx context.Context, machine SilentMachine, down core.OffNode) {
+func (n Notifier) notifySilent(ctx context.Context, down core.OffNode) {
 	ctx, cancel := clock.WithTimeout(ctx, window-n.Now().Sub(down.Since))
 	defer cancel()
 	log := n.Log.With("node", string(down.Name))
-	if machine.MonitorResponds(ctx, down.Addresses) || !n.stillDown(down) {
+	if n.Machine.MonitorResponds(ctx, down.Addresses) || !n.stillDown(down) {
 		return
 	}
 	if err := n.Machine.LeaveMonitors(down.Addresses); err != nil {
 		log.Info("can't close the connections with the Ceph monitor of a silent node", "err", err)
 	}
-	if err := machine.CallElection(ctx, down.Addresses); err != nil {
+	if err := n.Machine.CallElection(ctx, down.Addresses); err != nil {
 		log.Info("can't start an election of Ceph's monitors without a silent node", "err", err)
 	}
 	if !n.awaitSilentDown(ctx, down, log) {
@@ -58,9 +42,9 @@ func (n Notifier) notifySilent(ctx context.Context, machine SilentMachine, down 
 func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *slog.Logger) bool {
 	osds := n.Connect()
 	defer osds.Close()
-	marker, mayMark := osds.(SilentOSDs)
+	mayMark := true
 	for pause := firstPause; ctx.Err() == nil && n.stillDown(down); pause = min(2*pause, lastPause) {
-		up, err := osds.Up(ctx, down.Addresses, false)
+		up, err := osds.Up(ctx, down.Addresses)
 		if err == nil && len(up) == 0 {
 			return true
 		}
@@ -68,7 +52,7 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 		leaderMayMark := mayMark && n.Leads()
 		if err == nil && leaderMayMark && n.stillDown(down) {
 			mayMark = false
-			marked, err := n.markSilentDown(ctx, marker, down)
+			marked, err := n.markSilentDown(ctx, osds, down)
 			failure, _ := errors.AsType[*fault.Failure](err)
 			switch {
 			case len(marked) > 0:
@@ -87,19 +71,16 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 }
 
 // markSilentDown marks the OSDs of a node down if the gate allows it, and returns them.
-func (n Notifier) markSilentDown(ctx context.Context, marker SilentOSDs, down core.OffNode) ([]string, error) {
+func (n Notifier) markSilentDown(ctx context.Context, osds OSDs, down core.OffNode) ([]string, error) {
 	state, _ := n.Watch()
 	verdict := core.Gate(&state, core.View{}, n.Now(), core.Intervention{Kind: core.MarkOSDsDown, Machine: down.Name})
 	if !verdict.Allows() { // I10
 		return nil, errors.New(verdict.Reason)
 	}
-	if n.Propose == nil {
-		return nil, errors.New("the mark can't be recorded")
-	}
 	if outcome, err := n.Propose(ctx, state.RecordOSDMark(down.Name, n.Now())); outcome != core.Done {
 		return nil, fmt.Errorf("record the mark: %s: %w", outcome, err)
 	}
-	return marker.MarkSilentDown(ctx, down.Addresses)
+	return osds.MarkSilentDown(ctx, down.Addresses)
 }
 
 func (n Notifier) stillDown(down core.OffNode) bool {

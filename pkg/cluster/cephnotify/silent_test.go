@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// silentCluster also has the steps that need no proof.
+// silentCluster records the steps that need no proof.
 type silentCluster struct {
 	*cluster
 	monitorResponds, osdResponds bool

@@ -37,10 +37,10 @@ var (
 	ErrStopped      = errors.New("the replica was stopped")
 )
 
-// Stream provides Raft's connections, see api.Stream. If an accepted connection has a method Peer()
-// core.NodeName, the sender must use that name.
+// Stream provides Raft's connections, see api.Stream.
 type Stream interface {
-	Accept() (net.Conn, error)
+	// Accept also returns the member that has connected. The sender must use that name.
+	Accept() (net.Conn, core.NodeName, error)
 	Close() error
 	Dial(ctx context.Context, node core.NodeName) (net.Conn, error)
 }

@@ -204,11 +204,11 @@ func (s *stream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn,
 // Accept returns at once. The greeting is checked at the first read, so that a slow peer does not
 // block others.
 func (s *stream) Accept() (net.Conn, error) {
-	conn, err := s.Stream.Accept()
+	conn, peer, err := s.Stream.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &greetedConn{Conn: conn, r: bufio.NewReader(conn), self: s.self}, nil
+	return &greetedConn{Conn: conn, r: bufio.NewReader(conn), self: s.self, peer: peer}, nil
 }
 
 // Addr returns this node's name.
@@ -224,6 +224,7 @@ type greetedConn struct {
 	net.Conn
 	r    *bufio.Reader
 	self raft.ServerID
+	peer core.NodeName
 	once sync.Once
 	err  error
 }
@@ -248,8 +249,8 @@ func (g *greetedConn) readGreeting() error {
 	if !ok || to != string(g.self) {
 		return fmt.Errorf("greeting for %.80q: %w: %w", to, errWrongPeer, io.EOF)
 	}
-	if p, known := g.Conn.(interface{ Peer() core.NodeName }); known && p.Peer() != nameOf(raft.ServerID(from)) {
-		return fmt.Errorf("greeting from %.80q over a connection of %s: %w: %w", from, p.Peer(), errWrongPeer, io.EOF)
+	if g.peer != nameOf(raft.ServerID(from)) {
+		return fmt.Errorf("greeting from %.80q over a connection of %s: %w: %w", from, g.peer, errWrongPeer, io.EOF)
 	}
 	return nil
 }

@@ -59,18 +59,8 @@ func (r *runner) announce(ctx context.Context, epoch core.Epoch, a Announcement)
 	ctx, cancel := clock.WithCancel(ctx)
 	r.announcing = announcement{cancel, goBounded(ctx, func(ctx context.Context) {
 		isLeased := func() bool { return ctx.Err() == nil && r.cfg.Leased(r.name, epoch) }
-		if net, ok := r.cfg.Net.(TakeoverNet); ok {
-			net.AnnounceTakeover(ctx, a, isLeased, r.oldHolderIsSilent)
-			return
-		}
-		r.cfg.Net.Announce(ctx, a, isLeased)
+		r.cfg.Net.Announce(ctx, a, isLeased, r.oldHolderIsSilent)
 	})}
-}
-
-// TakeoverNet is a Net that adapts its announcements to what is known about old holders.
-type TakeoverNet interface {
-	// AnnounceTakeover is like Announce, but announces frequently for as long as oldHolderIsSilent returns true.
-	AnnounceTakeover(ctx context.Context, a Announcement, good, oldHolderIsSilent func() bool)
 }
 
 // oldHolderIsSilent reports whether a node that has lost the service is neither heard again nor proven off. Its kernel may

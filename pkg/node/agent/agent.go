@@ -71,14 +71,18 @@ type Node interface {
 	VolumeFailure(ctx context.Context, r release.Record) string
 	// WriteBack makes the kernel write the volume's dirty pages. It returns when ctx is done.
 	WriteBack(ctx context.Context, r release.Record) error
+	// AllowPause lets the guard pause the run when its lease expires, instead of killing it.
+	AllowPause(r release.Record) error
+	// Marks returns the current marks of the run.
+	Marks(r release.Record) (release.Marks, error)
 }
 
 // Net manages the service's addresses on its network.
 type Net interface {
 	// Duplicate returns which other host answers for an address of the service.
 	Duplicate(ctx context.Context, n core.NetworkSpec) (AddressOwner, error)
-	// Announce announces the addresses repeatedly while good returns true.
-	Announce(ctx context.Context, a Announcement, good func() bool)
+	// Announce announces the addresses repeatedly while good returns true, and frequently while oldHolderIsSilent does.
+	Announce(ctx context.Context, a Announcement, good, oldHolderIsSilent func() bool)
 }
 
 // AddressOwner identifies the host that responds for a service's address before the service runs here. The zero

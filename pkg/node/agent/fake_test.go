@@ -381,7 +381,7 @@ func (b *testNode) Duplicate(ctx context.Context, _ core.NetworkSpec) (AddressOw
 	}
 }
 
-func (b *testNode) Announce(ctx context.Context, a Announcement, good func() bool) {
+func (b *testNode) Announce(ctx context.Context, a Announcement, good, _ func() bool) {
 	if b.announceBlocked != nil {
 		<-b.announceBlocked
 		return
@@ -550,3 +550,6 @@ func NewProber(t *testing.T) (p Prober, svc core.ServiceSpec, end func()) {
 	b.runs(1, 1)
 	return b, b.state.Spec.Services[0], func() { b.here.Facts.InitAlive = false }
 }
+
+func (*testNode) AllowPause(release.Record) error             { return nil }
+func (*testNode) Marks(release.Record) (release.Marks, error) { return release.Marks{}, nil }

@@ -14,7 +14,7 @@ type takeoverNet struct {
 	isSilent bool
 }
 
-func (n *takeoverNet) AnnounceTakeover(_ context.Context, _ Announcement, _, oldHolderIsSilent func() bool) {
+func (n *takeoverNet) Announce(_ context.Context, _ Announcement, _, oldHolderIsSilent func() bool) {
 	n.isSilent = oldHolderIsSilent()
 }
 

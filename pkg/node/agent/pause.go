@@ -16,16 +16,7 @@ const (
 	pauseTimeout = core.MaxPause + 10*time.Second
 )
 
-// Pauses is the agent's access to the marks about pauses. The guard pauses and resumes services by itself. If Config.Node
-// does not implement Pauses, services are never paused.
-type Pauses interface {
-	// AllowPause lets the guard pause the run when its lease expires, instead of killing it.
-	AllowPause(r release.Record) error
-	// Marks returns the current marks of the run.
-	Marks(r release.Record) (release.Marks, error)
-}
-
-// pauseState is what the runner has seen of pauses.
+// pauseState is what the runner has seen of r.cfg.Node.
 type pauseState struct {
 	since     time.Time     // when it noticed the current pause; zero if there is none
 	resumedAt time.Duration // the mark of the last pause after which it has announced the addresses
@@ -33,14 +24,13 @@ type pauseState struct {
 
 // allowPause marks a run whose start has finished, once every leader understands a paused service.
 func (r *runner) allowPause(state core.State, here *release.Record) {
-	pauses, canPause := r.cfg.Node.(Pauses)
-	if !canPause || here.Marks.Pausable || state.Level < core.LevelPatience {
+	if here.Marks.Pausable || state.Level < core.LevelPatience {
 		return
 	}
 	if _, g := dutyOf(state, r.cfg.Self, r.cfg.BootID, r.name); g.Phase == core.PhaseStarting {
 		return
 	}
-	if err := pauses.AllowPause(*here); err != nil {
+	if err := r.cfg.Node.AllowPause(*here); err != nil {
 		r.log.Warn("the service would be stopped instead of paused if its lease expired; trying again", "err", err)
 		return
 	}
@@ -50,11 +40,7 @@ func (r *runner) allowPause(state core.State, here *release.Record) {
 // followPause reports whether the run is paused, or was since the last call. Its probes then say nothing. It announces
 // the addresses of a run that has continued.
 func (r *runner) followPause(ctx context.Context, spec core.ServiceSpec, here release.Record) bool {
-	pauses, canPause := r.cfg.Node.(Pauses)
-	if !canPause {
-		return false
-	}
-	marks, err := pauses.Marks(here)
+	marks, err := r.cfg.Node.Marks(here)
 	if err != nil {
 		r.log.Warn("can't read whether the service is paused; its probes decide", "err", err)
 		return false

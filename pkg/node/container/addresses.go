@@ -53,13 +53,7 @@ func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.Ad
 	return found, nil
 }
 
-func (n network) Announce(ctx context.Context, a agent.Announcement, good func() bool) {
-	n.AnnounceTakeover(ctx, a, good, nil)
-}
-
-var _ agent.TakeoverNet = network{}
-
-func (n network) AnnounceTakeover(ctx context.Context, a agent.Announcement, good, oldHolderIsSilent func() bool) {
+func (n network) Announce(ctx context.Context, a agent.Announcement, good, oldHolderIsSilent func() bool) {
 	spec := a.Network
 	mac, err := net.ParseMAC(spec.MAC)
 	if err != nil || spec.Bridge == "" {

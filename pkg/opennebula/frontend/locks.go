@@ -9,7 +9,6 @@ import (
 	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 // LocksHelper is the name of the helper process that inspects the disks of virtual machines.
@@ -48,8 +47,6 @@ func (h helperLocks) Blocklist(ctx context.Context, addresses []string) error {
 	_, err := h.run(ctx, LocksJob{Blocklist: addresses})
 	return err
 }
-
-var _ restart.MachineLocks = helperLocks{}
 
 func (h helperLocks) CutOffMachine(ctx context.Context, pools []string, at []netip.Addr) (map[string][]string, error) {
 	return h.run(ctx, LocksJob{Pools: pools, CutOffAt: at})

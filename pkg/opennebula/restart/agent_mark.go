@@ -14,17 +14,11 @@ import (
 // database, so it is also in a snapshot of that moment, and it outlasts the row of the loss. Without the mark, the host
 // would look like one that an operator has set offline.
 
-// agentMarker is an optional part of Cloud.
-type agentMarker interface {
-	MarkAgentRestart(ctx context.Context, host int, restarts bool) error
-}
-
 func (r *Restarter) markAgentRestart(ctx context.Context, h *host, restarts bool) error {
-	marker, canMark := r.Cloud.(agentMarker)
-	if !canMark || h.RestartsAgent == restarts {
+	if h.RestartsAgent == restarts {
 		return nil
 	}
-	if err := marker.MarkAgentRestart(ctx, h.ID, restarts); err != nil {
+	if err := r.Cloud.MarkAgentRestart(ctx, h.ID, restarts); err != nil {
 		return err
 	}
 	h.RestartsAgent = restarts

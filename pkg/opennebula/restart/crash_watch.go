@@ -16,12 +16,6 @@ import (
 // This file polls the machines for VMs that have crashed. A node is polled all the time, because that is one call of its
 // keeponed. A standalone host needs a login, and is polled only while its heartbeats or the stored crashes give a reason.
 
-// CrashReader is an optional part of Machines. Without it, a VM that crashes stays down.
-type CrashReader interface {
-	// Crashes returns what libvirt has logged on a machine. node is empty for a host that does not run keeponed.
-	Crashes(ctx context.Context, node core.NodeName, host string) ([]libvirt.Crash, error)
-}
-
 const (
 	crashPoll = 2 * time.Second
 	// crashesValid is the age up to which a start relies on a machine's list. It races a user who starts the VM, and a guest
@@ -54,10 +48,6 @@ type crashWatch struct {
 
 // watchCrashes polls the machines until ctx is canceled.
 func (r *Restarter) watchCrashes(ctx context.Context) {
-	reader, canRead := r.Machines.(CrashReader)
-	if !canRead {
-		return
-	}
 	var polls clock.Group
 	defer polls.Wait()
 	for {
@@ -74,7 +64,7 @@ func (r *Restarter) watchCrashes(ctx context.Context) {
 				askedAt := clock.Now(ctx)
 				ctx, cancel := clock.WithTimeout(ctx, queryTimeout)
 				defer cancel()
-				crashes, err := reader.Crashes(ctx, node, cmp.Or(machine.HostName, string(machine.Name)))
+				crashes, err := r.Machines.Crashes(ctx, node, cmp.Or(machine.HostName, string(machine.Name)))
 				r.crashWatch.end(machine.Name, askedAt, crashes, err)
 			})
 		}

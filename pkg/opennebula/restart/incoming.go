@@ -9,17 +9,10 @@ import (
 // This file stops the half-arrived copy of a VM whose source was lost during a live migration. The VM can't start while that
 // copy exists, and libvirt needs 30 s to give up on the source.
 
-// IncomingStopper is an optional part of Machines. Without it the VM waits for libvirt.
-type IncomingStopper interface {
-	// StopIncoming destroys a VM on a host only if it is paused there because of a migration.
-	StopIncoming(ctx context.Context, host string, vm int) error
-}
-
 // stopIncoming makes one attempt for each such copy. It does not wait, because a slow host must not delay other VMs.
 func (r *Restarter) stopIncoming(s *inventory, p plan) {
-	stopper, canStop := r.Machines.(IncomingStopper)
 	for _, vm := range s.inOrder(p) {
-		if !canStop || !p[vm].isHalfArrived || r.trackVM(s, vm).stoppedIncoming {
+		if !p[vm].isHalfArrived || r.trackVM(s, vm).stoppedIncoming {
 			continue
 		}
 		r.vms[vm].stoppedIncoming = true
@@ -27,7 +20,7 @@ func (r *Restarter) stopIncoming(s *inventory, p plan) {
 		r.querying.Go(r.running, func(ctx context.Context) {
 			ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 			defer cancel()
-			if err := stopper.StopIncoming(ctx, target, vm); err != nil {
+			if err := r.Machines.StopIncoming(ctx, target, vm); err != nil {
 				r.Log.Warn("a VM whose migration was interrupted may wait for 30 s", "service", string(r.Service), "vm", vm, "host", target, "err", err)
 			}
 		})

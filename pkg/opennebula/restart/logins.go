@@ -79,10 +79,6 @@ func (r *Restarter) endLogins(ctx context.Context, s *inventory, h *host, p plan
 
 // closeConnections also reports whether the front-end is known to have had no process for the host.
 func (r *Restarter) closeConnections(ctx context.Context, host string) (isQuiet bool, err error) {
-	counter, canCount := r.Machines.(LoginCounter)
-	if !canCount {
-		return false, r.Machines.EndLogins(ctx, host)
-	}
-	found, err := counter.EndAndCountLogins(ctx, host)
+	found, err := r.Machines.EndLogins(ctx, host)
 	return err == nil && found == 0, err
 }

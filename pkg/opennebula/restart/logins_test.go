@@ -1,7 +1,6 @@
 package restart
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"time"
@@ -41,11 +40,6 @@ func TestConnectionsAreClosedOnlyToADeadHostOfAHangingOperation(t *testing.T) {
 	}
 }
 
-// uncounted is a Machines that can close connections, and can't count them.
-type uncounted struct{ Machines }
-
-func (uncounted) EndLogins(context.Context, string) error { return errBroken }
-
 func TestQuietPeriodBeginsAgainAfterAnyDoubt(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*world, *Restarter, *host)
@@ -54,8 +48,7 @@ func TestQuietPeriodBeginsAgainAfterAnyDoubt(t *testing.T) {
 	}{
 		"no process is found": {func(*world, *Restarter, *host) {}, repeatAfter, nil},
 		"a process is found":  {func(w *world, _ *Restarter, _ *host) { w.hosts[n1].processes = 1 }, -1, nil},
-		"the check fails":     {func(w *world, _ *Restarter, _ *host) { w.broken["EndAndCountLogins"] = true }, -1, errBroken},
-		"nothing is counted":  {func(_ *world, r *Restarter, _ *host) { r.Machines = uncounted{} }, -1, errBroken},
+		"the check fails":     {func(w *world, _ *Restarter, _ *host) { w.broken["EndLogins"] = true }, -1, errBroken},
 		"the host may boot":   {func(_ *world, _ *Restarter, h *host) { h.machine.State = power.Unknown }, 0, nil},
 		"it has a new proof":  {func(_ *world, _ *Restarter, h *host) { h.machine.Down = core.Time(time.Hour) }, 0, nil},
 	} {

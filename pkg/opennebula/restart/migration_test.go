@@ -146,3 +146,5 @@ func TestVMsOfAMigration(t *testing.T) {
 		}
 	}
 }
+
+func (*database) Version(context.Context) (string, error) { return "6.10.0", nil }

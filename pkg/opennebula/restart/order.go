@@ -44,13 +44,6 @@ const (
 	maxAwaitedName = 40
 )
 
-// ReadyResetter is an optional part of Cloud. Without it, VMs wait for the timeout of a guest that was ready before its loss.
-type ReadyResetter interface {
-	ResetReady(ctx context.Context, vm int) error
-}
-
-var _ ReadyResetter = (*oned.Client)(nil)
-
 // isAwaited reports whether VMs with a lower priority have to wait for it now.
 func (a awaitedVM) isAwaited(now core.Time) bool {
 	switch {
@@ -200,11 +193,10 @@ func (r *Restarter) storeStartOrder(ctx context.Context, state *core.State, orde
 
 // resetReady removes the report of a VM's earlier boot before its start. A failure only makes other VMs wait for the timeout.
 func (r *Restarter) resetReady(ctx context.Context, vm int, d oned.Details) {
-	resetter, canReset := r.Cloud.(ReadyResetter)
-	if !canReset || !d.Ready || !d.Needs.Wait.ForReady {
+	if !d.Ready || !d.Needs.Wait.ForReady {
 		return
 	}
-	if err := resetter.ResetReady(ctx, vm); err != nil {
+	if err := r.Cloud.ResetReady(ctx, vm); err != nil {
 		r.Log.Warn("can't reset READY of a VM, so other VMs wait for its timeout", "service", string(r.Service), "vm", vm, "err", err)
 	}
 }

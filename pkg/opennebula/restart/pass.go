@@ -233,9 +233,7 @@ func (r *Restarter) planFor(state *core.State, s *inventory, losses []*loss) pla
 	}
 	s.place(p, r.vms, state.Spec.Service(r.Service).Guests.StartsPerHost)
 	keepStartFailures(p, r.vms)
-	if _, canSelect := r.Cloud.(DownReporter); canSelect {
-		s.deferReports(p)
-	}
+	s.deferReports(p)
 	return p
 }
 

@@ -432,3 +432,7 @@ func TestMigrationFromAHostThatMayRunTheVM(t *testing.T) {
 		}
 	}
 }
+
+func (*outside) CutOffMachine(context.Context, []string, []netip.Addr) (map[string][]string, error) {
+	return nil, nil
+}

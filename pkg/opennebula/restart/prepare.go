@@ -33,13 +33,6 @@ const (
 	earlyCutWait = 2 * time.Second
 )
 
-// MachineLocks is an optional part of Locks. Without it, clients are cut off only after OpenNebula has responded.
-type MachineLocks interface {
-	// CutOffMachine blocklists the clients at the addresses that have the lock of a VM's disk in one of the pools. It
-	// returns them by image. It reads no lock after ctx is done.
-	CutOffMachine(ctx context.Context, pools []string, at []netip.Addr) (map[string][]string, error)
-}
-
 // Preparer prepares the restart of a lost node's VMs. It runs on the holder of a front-end from the grant on.
 type Preparer struct {
 	Node     core.NodeName
@@ -113,10 +106,6 @@ func (p *Preparer) beginCut(off core.OffNode) *earlyCut {
 // cutOff blocklists the Ceph clients of a node's VMs.
 func (p *Preparer) cutOff(ctx context.Context, off core.OffNode, cut *earlyCut) {
 	defer close(cut.done)
-	locks, canCut := p.Locks.(MachineLocks)
-	if !canCut {
-		return
-	}
 	state, valid, err := p.awaitOff(ctx, off)
 	if err != nil {
 		return
@@ -129,7 +118,7 @@ func (p *Preparer) cutOff(ctx context.Context, off core.OffNode, cut *earlyCut) 
 	// I3: the clients are chosen by their address. After this time the node may have booted, and started VMs.
 	ctx, cancel := clock.WithTimeout(ctx, valid)
 	defer cancel()
-	clients, err := locks.CutOffMachine(ctx, setup.Pools, addresses)
+	clients, err := p.Locks.CutOffMachine(ctx, setup.Pools, addresses)
 	if err != nil {
 		p.Log.Info("can't cut off the VMs of a lost node from Ceph yet: trying again before they start", "node", string(off.Name), "err", err)
 		return

@@ -5,19 +5,10 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 // This file tells OpenNebula that VMs are down, which sets them to UNKNOWN.
-
-// DownReporter is an optional part of Cloud. Without it, all VMs of a host are reported at once.
-type DownReporter interface {
-	// ReportDown sets some VMs of a host to UNKNOWN. vms contains the name of each in libvirt.
-	ReportDown(ctx context.Context, host int, vms map[int]string) error
-}
-
-var _ DownReporter = (*oned.Client)(nil)
 
 // reportedAhead is how many VMs are made ready for their start. oned stores the new state of each reported VM before it handles
 // the next command, so a report of hundreds would delay the first start by seconds.
@@ -85,14 +76,11 @@ func (r *Restarter) reportLost(ctx context.Context, s *inventory, h *host, p pla
 			others = append(others, vm.ID)
 		}
 	}
-	reporter, canSelect := r.Cloud.(DownReporter)
 	switch {
 	case len(due) == 0:
 		return nil
-	case canSelect && (hasDeferred || !h.isOff()):
-		return reporter.ReportDown(ctx, h.ID, due)
-	case s.isPartial && !h.isOff(): // the report would set the VMs to UNKNOWN that a partial list omits. The next pass lists all
-		return nil
+	case hasDeferred || !h.isOff():
+		return r.Cloud.ReportDown(ctx, h.ID, due)
 	}
 	return r.Cloud.ReportLost(ctx, h.ID, others)
 }

@@ -44,6 +44,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -54,15 +55,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // Reader reads OpenNebula. *oned.Client is one.
 type Reader interface {
-	Offers(context.Context) ([]oned.Offer, error)
-	VMs(context.Context) ([]oned.VM, error)
-	Details(ctx context.Context, vm int) (oned.Details, error)
-	SharedDatastores(context.Context) (map[int]bool, error)
+	cloud.Source
 	GroupRules(context.Context) (map[int]oned.Rules, error)
 }
 
@@ -71,24 +70,25 @@ type HostChanger interface {
 	SetHost(ctx context.Context, host int, status oned.HostStatus) error
 	MarkLost(ctx context.Context, host int, lost bool) error
 	MarkDrained(ctx context.Context, host int, drained bool) error
+	MarkAgentRestart(ctx context.Context, host int, restarts bool) error
 }
 
 // VMChanger changes OpenNebula's virtual machines. *oned.Client is one.
 type VMChanger interface {
+	cloud.API
 	ReportLost(ctx context.Context, host int, others []int) error
-	ReportRunning(ctx context.Context, host, vm int, deployID string) error
-	Migrate(ctx context.Context, vm, host int) error
-	Recover(ctx context.Context, vm int, how oned.Recovery) error
-	Act(ctx context.Context, vm int, action string) error
+	ResetReady(ctx context.Context, vm int) error
+	// ReportDown sets some VMs of a host to UNKNOWN. vms contains the name of each in libvirt.
+	ReportDown(ctx context.Context, host int, vms map[int]string) error
 }
 
-// Cloud is the OpenNebula of one front-end. Locked VMs are restarted only if it also has the methods Lock and Unlock
-// of *oned.Client, and VMs with the driver fs_lvm_ssh only if it has Version. With MarkAgentRestart no rollback
-// leaves a host offline.
+// Cloud is the OpenNebula of one front-end.
 type Cloud interface {
 	Reader
 	HostChanger
 	VMChanger
+	// VMSet returns the short form of some VMs, without those that are done.
+	VMSet(ctx context.Context, ids []int) ([]oned.VM, error)
 }
 
 // Cluster is keepone's cluster.
@@ -113,16 +113,15 @@ type Machines interface {
 	IsOff(context.Context, core.NodeName) (bool, error)
 	// Fence returns nil when the host is proven off, and otherwise why it is not.
 	Fence(ctx context.Context, host string) error
-	// EndLogins closes the SSH connections of OpenNebula's drivers to a host.
-	EndLogins(ctx context.Context, host string) error
-}
-
-// LoginCounter is an optional part of Machines. Without it, a VM that was being started on a dead host waits for
-// minutes if OpenNebula's driver does not report its failure.
-type LoginCounter interface {
-	// EndAndCountLogins is EndLogins. It returns how many processes of the front-end were working with the host, or a
-	// negative number if that is unknown.
-	EndAndCountLogins(ctx context.Context, host string) (int, error)
+	// EndLogins closes the SSH connections of OpenNebula's drivers to a host. It returns how many processes of the
+	// front-end were working with the host, or a negative number if that is unknown.
+	EndLogins(ctx context.Context, host string) (int, error)
+	// Crashes returns what libvirt has logged on a machine. node is empty for a host that does not run keeponed.
+	Crashes(ctx context.Context, node core.NodeName, host string) ([]libvirt.Crash, error)
+	// StopIncoming destroys a VM on a host only if it is paused there because of a migration.
+	StopIncoming(ctx context.Context, host string, vm int) error
+	// PrepareFence begins the checks for a call of Fence that follows within LoginAhead. It does not wait.
+	PrepareFence(ctx context.Context, machine core.NodeName)
 }
 
 // Locks finds and cuts off the clients of Ceph that have the locks of disks.
@@ -130,6 +129,9 @@ type Locks interface {
 	// Owners returns the addresses of the clients, by image. With an error it returns those that it has found.
 	Owners(ctx context.Context, images []string) (map[string][]string, error)
 	Blocklist(ctx context.Context, addresses []string) error
+	// CutOffMachine blocklists the clients at the addresses that have the lock of a VM's disk in one of the pools. It
+	// returns them by image. It reads no lock after ctx is done.
+	CutOffMachine(ctx context.Context, pools []string, at []netip.Addr) (map[string][]string, error)
 }
 
 // Restarter restarts the virtual machines of one run of a front-end.

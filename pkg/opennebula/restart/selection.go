@@ -18,14 +18,6 @@ import (
 // so that their cost does not grow with the cloud. A pass that lists all VMs follows before the Restarter rests, because a
 // host's list of its VMs may be incomplete in a damaged database.
 
-// VMSelector is an optional part of Cloud. Without it every pass lists all VMs.
-type VMSelector interface {
-	// VMSet returns the short form of some VMs, without those that are done.
-	VMSet(ctx context.Context, ids []int) ([]oned.VM, error)
-}
-
-var _ VMSelector = (*oned.Client)(nil)
-
 const (
 	// selectFor is the longest time between two passes that list all VMs, while VMs are being started.
 	selectFor = 30 * time.Second
@@ -50,9 +42,8 @@ type waitingVM struct {
 
 // listVMs adds the short form of the VMs to an inventory that has the hosts.
 func (r *Restarter) listVMs(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
-	selector, canSelect := r.Cloud.(VMSelector)
-	if canSelect && r.maySelect(state, s, losses) {
-		vms, err := selector.VMSet(ctx, opennebula.SortedSet(slices.Concat(s.concernedVMs(losses), r.selection.crashed)))
+	if r.maySelect(state, s, losses) {
+		vms, err := r.Cloud.VMSet(ctx, opennebula.SortedSet(slices.Concat(s.concernedVMs(losses), r.selection.crashed)))
 		if err == nil {
 			s.VMs = vms
 			s.isPartial = true

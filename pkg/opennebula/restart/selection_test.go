@@ -112,8 +112,7 @@ func TestAllVMsAreListedIfOnedRefusesASelection(t *testing.T) {
 	})
 }
 
-// A report about a host names the VMs that still run there. The others become UNKNOWN.
-func TestNoReportAboutALiveHostFromAPartialList(t *testing.T) {
+func TestReportAboutALiveHostIsFollowedByACompleteList(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addVMs(2, n2)
 		r := w.idleRestarter()
@@ -126,11 +125,6 @@ func TestNoReportAboutALiveHostFromAPartialList(t *testing.T) {
 		s.isPartial = true
 		s.Details[0] = w.vms[0].Details
 		p := plan{0: {command: vmstate.ReportLost}}
-		r.Cloud = struct{ Cloud }{w} // it can report only whole hosts
-		if err := r.reportLost(t.Context(), s, s.host(n2), p); err != nil {
-			t.Fatal(err)
-		}
-		w.wantSent("")
 		if next := r.planNextReading(s, p, paceBusy); next != paceBusy || !r.selection.needsAll {
 			t.Errorf("the next pass has the pace %d, and %+v", next, r.selection)
 		}

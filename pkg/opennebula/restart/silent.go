@@ -28,23 +28,13 @@ const (
 // timeout, and the pause between two passes.
 const LoginAhead = 4 * time.Second
 
-// fencePreparer is an optional part of Machines.
-type fencePreparer interface {
-	// PrepareFence begins the checks for a call of Fence that follows within LoginAhead. It does not wait.
-	PrepareFence(ctx context.Context, machine core.NodeName)
-}
-
 // prepareFences begins the checks for the machines that will soon have been silent for guests_after.
 func (r *Restarter) prepareFences(ctx context.Context, state *core.State, machines []power.Machine) {
-	preparer, canPrepare := r.Machines.(fencePreparer)
-	if !canPrepare {
-		return
-	}
 	after := state.GuestsAfter(r.Service)
 	for _, m := range machines {
 		isDueSoon := m.Silent >= after-LoginAhead && m.Silent < after
 		if m.State == power.Silent && m.BMC.On && isDueSoon {
-			preparer.PrepareFence(ctx, m.Name)
+			r.Machines.PrepareFence(ctx, m.Name)
 		}
 	}
 }

@@ -505,13 +505,11 @@ func (w *world) PrepareFence(_ context.Context, machine core.NodeName) {
 	w.prepared = append(w.prepared, machine)
 }
 
-func (w *world) EndLogins(context.Context, string) error { panic("EndAndCountLogins is to be used") }
-
-func (w *world) EndAndCountLogins(_ context.Context, name string) (int, error) {
+func (w *world) EndLogins(_ context.Context, name string) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.hostNamed(name).loginChecks++
-	return w.hostNamed(name).processes, w.failure("EndAndCountLogins")
+	return w.hostNamed(name).processes, w.failure("EndLogins")
 }
 
 func (w *world) Owners(_ context.Context, images []string) (map[string][]string, error) {
@@ -764,3 +762,5 @@ func (w *world) Unlock(ctx context.Context, id int) error {
 func (w *world) Lock(ctx context.Context, id int, level oned.Lock) error {
 	return w.send(ctx, w.vms[id], fmt.Sprintf("lock %s for %s", w.vms[id].name, level), func() { w.vms[id].Lock = level })
 }
+
+func (*world) Version(context.Context) (string, error) { return "6.10.0", nil }

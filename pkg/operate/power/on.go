@@ -21,11 +21,6 @@ type WakeFunc func(card net.HardwareAddr, links []netip.Addr) error
 // WakeWith sets how Wake-on-LAN packets are sent. It must be called before the Switch is used.
 func (p *Switch) WakeWith(wake WakeFunc) { p.wake = wake }
 
-// cycler starts a machine whose outlets are still on. *fence.Reader implements it.
-type cycler interface {
-	PowerOnAfterShutdown(context.Context, core.NodeName) (cycled bool, err error)
-}
-
 // On powers a node on: it sends a Wake-on-LAN packet if the node has an address for that, and switches on a BMC or
 // outlets that are off. It is harmless for a running node. A nil error does not mean that the node boots. known
 // lists the machines for a daemon whose State does not contain the node yet.
@@ -44,14 +39,10 @@ func (p *Switch) On(ctx context.Context, node core.NodeName, known []core.NodeSp
 // then give the node time to boot before it calls again. A call of On on another node shortens the drain. If ctx is
 // cancelled during the drain, OnAfterShutdown switches the outlets on before it returns.
 func (p *Switch) OnAfterShutdown(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error) {
-	devices, ok := p.bmcs.(cycler)
-	if !ok {
-		return false, p.On(ctx, node, known)
-	}
 	machine := p.find(node, known)
 	ctx, cancel := clock.WithTimeout(ctx, onTimeout(machine)+cycleTimeout(machine))
 	defer cancel()
-	cycled, err = devices.PowerOnAfterShutdown(ctx, node)
+	cycled, err = p.bmcs.PowerOnAfterShutdown(ctx, node)
 	if cycled {
 		p.log.Info("power-cycled a node's outlets to start it", "node", string(node), "err", err)
 	}

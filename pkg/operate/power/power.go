@@ -24,6 +24,10 @@ type BMCs interface {
 	Update([]core.NodeSpec)
 	Power(context.Context, core.NodeName) (ipmi.State, error)
 	PowerOn(context.Context, core.NodeName) error
+	// PowerOnAfterShutdown also starts a machine whose outlets are still on.
+	PowerOnAfterShutdown(context.Context, core.NodeName) (cycled bool, err error)
+	// IsOff distinguishes a machine that is on from one for which only the outlets report "on".
+	IsOff(context.Context, core.NodeName) (bool, error)
 }
 
 // Switch handles queries of the power state, and powers on nodes that were fenced.
@@ -88,24 +92,14 @@ func (p *Switch) Run(ctx context.Context) {
 	}
 }
 
-// offReader distinguishes a machine that is on from one for which only the outlets report "on". *fence.Reader
-// implements it.
-type offReader interface {
-	IsOff(context.Context, core.NodeName) (bool, error)
-}
-
 // IsOff reports whether the BMC of a node or host reports "off". It waits as long as the machine's devices may
 // take.
 func (p *Switch) IsOff(ctx context.Context, name core.NodeName) (bool, error) {
 	state := p.state()
 	ctx, cancel := clock.WithTimeout(ctx, state.Spec.ReadTimeout(name))
 	defer cancel()
-	if reader, ok := p.bmcs.(offReader); ok {
-		p.bmcs.Update(state.Spec.Machines())
-		return reader.IsOff(ctx, name)
-	}
-	power, err := p.Read(ctx, name)
-	return err == nil && power == ipmi.Off, err
+	p.bmcs.Update(state.Spec.Machines())
+	return p.bmcs.IsOff(ctx, name)
 }
 
 // Read returns what the BMC of a machine reports.

@@ -43,11 +43,9 @@ func (v vlanChecks) Reaches(ctx context.Context, bridge string, addr netip.Addr)
 	return v.on(bridge).Reaches(ctx, addr)
 }
 
-func (v vlanChecks) reachesAt(ctx context.Context, bridge string, addr netip.Addr, mac string) (bool, error) {
+func (v vlanChecks) ReachesAt(ctx context.Context, bridge string, addr netip.Addr, mac string) (bool, error) {
 	return v.on(bridge).ReachesAt(ctx, addr, mac)
 }
-
-var _ unicastNetwork = vlanChecks{}
 
 // CheckLocalNetwork returns an error if a container could not be connected to the network on this node.
 func CheckLocalNetwork(ctx context.Context, network core.NetworkSpec) error {

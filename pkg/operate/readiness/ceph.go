@@ -159,20 +159,16 @@ func (c *Ceph) LostOSDs() cephnotify.OSDs { return lostOSDs{c.connect()} }
 type lostOSDs struct{ Connection }
 
 // Up implements cephnotify.OSDs.
-func (l lostOSDs) Up(ctx context.Context, at []netip.Addr, markDown bool) ([]string, error) {
-	return l.request(ctx, storage.OSDs{At: at, MarkDown: markDown})
+func (l lostOSDs) Up(ctx context.Context, at []netip.Addr) ([]string, error) {
+	return l.request(ctx, storage.OSDs{At: at})
 }
 
-var _ cephnotify.ClientBlocker = lostOSDs{}
-
-// MarkDead implements cephnotify.ClientBlocker.
+// MarkDead implements cephnotify.OSDs.
 func (l lostOSDs) MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error) {
 	return l.request(ctx, storage.OSDs{At: at, MarkDown: true, Clients: clients})
 }
 
-var _ cephnotify.SilentOSDs = lostOSDs{}
-
-// MarkSilentDown implements cephnotify.SilentOSDs.
+// MarkSilentDown implements cephnotify.OSDs.
 func (l lostOSDs) MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error) {
 	return l.request(ctx, storage.OSDs{At: at, MarkSilentDown: true})
 }

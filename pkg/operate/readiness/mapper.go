@@ -140,20 +140,10 @@ func (k *kernelClient) choose(ctx context.Context, volume core.VolumeSpec) (Mapp
 	return Mapper{Name: volume.Mapper}, nil
 }
 
-// LibraryHost is a Host that can check the devices with which librbd's image becomes a block device.
-type LibraryHost interface {
-	// HasLibraryDevices returns an error if the kernel has no FUSE or no loop devices.
-	HasLibraryDevices() error
-}
-
 // checkLibraryDevices returns an error if the node can't fall back on librbd. No operator has chosen that client, so
 // it may never have been used here.
 func (k *kernelClient) checkLibraryDevices() error {
-	host, canCheck := k.host.(LibraryHost)
-	if !canCheck {
-		return nil
-	}
-	if err := host.HasLibraryDevices(); err != nil {
+	if err := k.host.HasLibraryDevices(); err != nil {
 		return fmt.Errorf("it can't use krbd, and librbd needs the kernel modules fuse and loop: %w", err)
 	}
 	return nil

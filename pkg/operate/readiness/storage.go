@@ -35,6 +35,10 @@ type Host interface {
 	MapsVolumes(ctx context.Context) error
 	// VolumeFull reports whether the service's volume is mounted here and has no space left.
 	VolumeFull(ctx context.Context, service core.ServiceName) bool
+	// HasLibraryDevices returns an error if the kernel has no FUSE or no loop devices.
+	HasLibraryDevices() error
+	// CheckNetwork returns an error if a container could not be connected to the network on this node.
+	CheckNetwork(ctx context.Context, network core.NetworkSpec) error
 }
 
 // Storage periodically checks whether this node could take each service.

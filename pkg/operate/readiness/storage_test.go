@@ -150,3 +150,6 @@ func TestBridgeProblem(t *testing.T) {
 		}
 	}
 }
+
+func (fakeHost) CheckNetwork(context.Context, core.NetworkSpec) error { return nil }
+func (fakeHost) HasLibraryDevices() error                             { return nil }

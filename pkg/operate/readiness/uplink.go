@@ -31,30 +31,20 @@ type Network interface {
 	DropProblem(ctx context.Context, bridge string, addr netip.Addr) (string, error)
 	// Reaches reports whether a host on the bridge's network answers for the address.
 	Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error)
-}
-
-// unicastNetwork is a Network that can query one MAC address, so that an old holder's kernel does not respond too.
-type unicastNetwork interface {
-	reachesAt(ctx context.Context, bridge string, addr netip.Addr, mac string) (bool, error)
+	// ReachesAt is like Reaches, but queries one MAC address, so that an old holder's kernel does not respond too.
+	ReachesAt(ctx context.Context, bridge string, addr netip.Addr, mac string) (bool, error)
 }
 
 // NetworkFunc returns the Network in which all checks apply to one VLAN of the bridge. VLAN 0 is the bridge's default. ctx
 // applies to the checks that have no context of their own.
 type NetworkFunc func(ctx context.Context, vlan int) Network
 
-// NetworkChecker is a Host that can check more of a service's network than the existence of its bridge.
-type NetworkChecker interface {
-	// CheckNetwork returns an error if a container could not be connected to the network on this node.
-	CheckNetwork(ctx context.Context, network core.NetworkSpec) error
-}
-
 // networkProblem returns why the container could not use its bridge here, or "".
 func (s *Storage) networkProblem(ctx context.Context, svc core.ServiceSpec) string {
-	checker, ok := s.host.(NetworkChecker)
-	if missing := s.bridgeProblem(svc); missing != "" || !ok || svc.Network.Bridge == "" {
+	if missing := s.bridgeProblem(svc); missing != "" || svc.Network.Bridge == "" {
 		return missing
 	}
-	if err := checker.CheckNetwork(ctx, svc.Network); err != nil {
+	if err := s.host.CheckNetwork(ctx, svc.Network); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -157,12 +147,7 @@ func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec)
 
 // askService is askAddress for the first address of a service.
 func askService(ctx context.Context, network Network, service core.NetworkSpec) *bool {
-	addr := service.Addresses[0].Addr()
-	unicast, ok := network.(unicastNetwork)
-	if !ok {
-		return askAddress(ctx, network, service.Bridge, addr)
-	}
-	answers, err := unicast.reachesAt(ctx, service.Bridge, addr, service.MAC)
+	answers, err := network.ReachesAt(ctx, service.Bridge, service.Addresses[0].Addr(), service.MAC)
 	if err != nil {
 		return nil
 	}

@@ -155,3 +155,7 @@ func TestFirewallIsReadForIPv4(t *testing.T) {
 		}
 	}
 }
+
+func (f *fakeNetwork) ReachesAt(ctx context.Context, bridge string, addr netip.Addr, _ string) (bool, error) {
+	return f.Reaches(ctx, bridge, addr)
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -32,6 +33,7 @@ type Replica interface {
 type Observer interface {
 	View(state core.State, now boottime.Time, voters []core.NodeName) core.View
 	Links(node core.NodeName, now boottime.Time) map[int]time.Duration
+	Beat(core.NodeName) (guard.Heartbeat, boottime.Time, bool)
 }
 
 // Agent runs the services of this node.

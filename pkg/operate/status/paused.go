@@ -1,25 +1,15 @@
 package status
 
 import (
-	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// heartbeats is an Observer that also provides the newest heartbeat of each node.
-type heartbeats interface {
-	Beat(core.NodeName) (guard.Heartbeat, boottime.Time, bool)
-}
-
 // addPaused adds the services that each online node has paused. It uses heartbeats, because reports need a leader.
 func (c *Collector) addPaused(f *op.Facts) {
-	observer, ok := c.Observer.(heartbeats)
-	if !ok {
-		return
-	}
 	for name, node := range f.View.Nodes {
-		heartbeat, _, _ := observer.Beat(name)
+		heartbeat, _, _ := c.Observer.Beat(name)
 		for _, held := range heartbeat.Services {
 			if held.State == guard.ServicePaused && node.Live == core.LiveOnline {
 				own := f.Own[name]

@@ -30,7 +30,7 @@ func RunNet(t *testing.T, fresh func(t *testing.T) Link) {
 		"no announcement without lease": func(t *testing.T, l Link) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // it would be announced at once
 			defer cancel()
-			l.Announce(ctx, agent.Announcement{Network: l.Network, Link: l.Port}, func() bool { return false })
+			l.Announce(ctx, agent.Announcement{Network: l.Network, Link: l.Port}, func() bool { return false }, func() bool { return false })
 			if l.Heard() {
 				t.Error("an address that may be another node's was announced") // I5
 			}
@@ -62,7 +62,7 @@ func announced(t *testing.T, l Link) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		l.Announce(ctx, agent.Announcement{Network: l.Network, Link: l.Port}, func() bool { return true })
+		l.Announce(ctx, agent.Announcement{Network: l.Network, Link: l.Port}, func() bool { return true }, func() bool { return false })
 	}()
 	select {
 	case <-ended:

@@ -40,8 +40,7 @@ func (d *Daemon) Handle() {
 
 // Locks reaches the pools of OpenNebula's datastores.
 type Locks interface {
-	Owners(ctx context.Context, images []string) (map[string][]string, error)
-	Blocklist(ctx context.Context, addresses []string) error
+	restart.Locks
 	// Check returns an error if keepone's user may not read one of the pools.
 	Check(ctx context.Context, pools []string) error
 }
@@ -80,7 +79,11 @@ type Guests struct {
 }
 
 // FencedHost is a KVM host as a storage fence checks and releases it.
-type FencedHost = storagefence.Host
+type FencedHost interface {
+	storagefence.Host
+	// Announce announces the MAC addresses of VMs that run there.
+	Announce(ctx context.Context, vms []int) error
+}
 
 // StorageFences is what storage fences need. Without Ceph there are none.
 type StorageFences struct {

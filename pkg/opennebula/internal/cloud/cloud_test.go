@@ -200,9 +200,8 @@ func TestLockStaysIfItCannotBeRecorded(t *testing.T) {
 		spoil func(*fake, *Executor)
 		want  error
 	}{
-		"no quorum":            {func(f *fake, _ *Executor) { f.fails["commit"] = errBroken }, errBroken},
-		"an old level":         {func(f *fake, _ *Executor) { f.state.Level = 14 }, ErrLocked},
-		"an API without locks": {func(f *fake, e *Executor) { e.API = struct{ API }{f} }, ErrLocked},
+		"no quorum":    {func(f *fake, _ *Executor) { f.fails["commit"] = errBroken }, errBroken},
+		"an old level": {func(f *fake, _ *Executor) { f.state.Level = 14 }, ErrLocked},
 	} {
 		f := newFake()
 		f.vm.Lock = oned.LockUse

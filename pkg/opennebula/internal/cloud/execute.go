@@ -18,6 +18,8 @@ type API interface {
 	Migrate(ctx context.Context, vm, host int) error
 	Recover(ctx context.Context, vm int, how oned.Recovery) error
 	Act(ctx context.Context, vm int, action string) error
+	Lock(ctx context.Context, vm int, level oned.Lock) error
+	Unlock(ctx context.Context, vm int) error
 }
 
 // Cluster is keepone's cluster, in which an Executor records the locks that it removes.

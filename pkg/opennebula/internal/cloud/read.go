@@ -21,14 +21,8 @@ type Source interface {
 	VMs(context.Context) ([]oned.VM, error)
 	Details(ctx context.Context, vm int) (oned.Details, error)
 	SharedDatastores(context.Context) (map[int]bool, error)
-}
-
-// versioned is a Source that can report OpenNebula's version.
-type versioned interface {
 	Version(context.Context) (string, error)
 }
-
-var _ versioned = (*oned.Client)(nil)
 
 // Inventory contains the hosts and VMs from OpenNebula's database.
 type Inventory struct {
@@ -94,14 +88,9 @@ func (inv *Inventory) ReadStorage(ctx context.Context, source Source) error {
 	return nil
 }
 
-// isBeforeVersion7 reports whether OpenNebula is older than version 7. It also returns true for a Source that can't report
-// its version, because that is the cautious assumption.
+// isBeforeVersion7 reports whether OpenNebula is older than version 7.
 func isBeforeVersion7(ctx context.Context, source Source) (bool, error) {
-	api, can := source.(versioned)
-	if !can {
-		return true, nil
-	}
-	version, err := api.Version(ctx)
+	version, err := source.Version(ctx)
 	if err != nil {
 		return false, err
 	}

@@ -16,14 +16,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// locker is an API that can lock and unlock VMs.
-type locker interface {
-	Lock(ctx context.Context, vm int, level oned.Lock) error
-	Unlock(ctx context.Context, vm int) error
-}
-
-var _ locker = (*oned.Client)(nil)
-
 const (
 	// commitTimeout limits one change of the table of removed locks.
 	commitTimeout = 5 * time.Second
@@ -37,9 +29,8 @@ var ErrLocked = errors.New("it is locked")
 
 // CanUnlock reports whether Run can send commands for locked VMs.
 func (e Executor) CanUnlock() bool {
-	_, can := e.API.(locker)
 	state, _ := e.Cluster.Watch()
-	return can && state.Level >= core.LevelOf(core.SetRow{})
+	return state.Level >= core.LevelOf(core.SetRow{})
 }
 
 // whileUnlocked unlocks a VM, calls send, and locks the VM again. OpenNebula checks a lock only when it accepts a
@@ -54,7 +45,7 @@ func (e Executor) whileUnlocked(ctx context.Context, vm int, level oned.Lock, se
 	if err != nil {
 		return fmt.Errorf("record the lock: %w", err)
 	}
-	if err := e.API.(locker).Unlock(ctx, vm); err != nil {
+	if err := e.API.Unlock(ctx, vm); err != nil {
 		return err // OpenNebula may have unlocked it anyway, so the record stays for RestoreLocks
 	}
 	err = send()
@@ -65,7 +56,7 @@ func (e Executor) whileUnlocked(ctx context.Context, vm int, level oned.Lock, se
 
 // relock locks a VM unless it is locked or deleted, and then removes the record of its lock.
 func (e Executor) relock(ctx context.Context, vm int, level oned.Lock) error {
-	if err := e.API.(locker).Lock(ctx, vm, level); err != nil && !e.needsNoLock(ctx, vm) {
+	if err := e.API.Lock(ctx, vm, level); err != nil && !e.needsNoLock(ctx, vm) {
 		return fmt.Errorf("lock VM %d again: %w", vm, err)
 	}
 	return e.changeRecord(ctx, func(locks map[int]opennebula.RemovedLock) { delete(locks, vm) })

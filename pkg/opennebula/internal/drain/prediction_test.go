@@ -109,3 +109,5 @@ func TestExceptedVMStays(t *testing.T) {
 		}
 	})
 }
+
+func (oneLockedVM) Version(context.Context) (string, error) { return "6.10.0", nil }

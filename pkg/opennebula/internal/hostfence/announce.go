@@ -10,19 +10,11 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
-
-// announcer is a FencedHost that can announce the MAC addresses of its VMs.
-type announcer interface {
-	Announce(ctx context.Context, vms []int) error
-}
-
-var _ announcer = libvirt.Host{}
 
 const (
 	// locateTimeout limits the query for the hosts of the VMs.
@@ -59,11 +51,7 @@ func (s *Server) announceVMs(ctx context.Context, service core.ServiceName, ids 
 }
 
 func (s *Server) announceOn(ctx context.Context, service core.ServiceName, name string, vms []int) error {
-	host, canAnnounce := s.Fences.Remote(service, name).(announcer)
-	if !canAnnounce {
-		return fmt.Errorf("host %s: %w", name, errors.ErrUnsupported)
-	}
-	if err := host.Announce(ctx, vms); err != nil {
+	if err := s.Fences.Remote(service, name).Announce(ctx, vms); err != nil {
 		return fmt.Errorf("host %s: %w", name, err)
 	}
 	return nil

@@ -30,9 +30,7 @@ func (s *Server) KeepStorageFences(ctx context.Context) {
 		Remote: func(ctx context.Context, service core.ServiceName, machine core.NodeName) storagefence.Host {
 			return s.Fences.Remote(service, s.nameInOpenNebula(ctx, service, machine))
 		},
-	}
-	if _, canAnnounce := s.Fences.Local.(announcer); canAnnounce {
-		keeper.Announce = s.announceVMs
+		Announce: s.announceVMs,
 	}
 	keeper.Run(ctx)
 }

@@ -22,9 +22,6 @@ const announceFor = 5 * time.Minute
 
 // announcements returns a task for each fence whose VMs may have had two copies on the network.
 func (k *Keeper) announcements(state *core.State, service core.ServiceName) (all []task) {
-	if k.Announce == nil {
-		return nil
-	}
 	now := k.Cluster.Now()
 	rows := opennebula.StorageFences.All(state)
 	for _, key := range slices.Sorted(maps.Keys(rows)) {

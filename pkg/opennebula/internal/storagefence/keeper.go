@@ -26,7 +26,7 @@ type Keeper struct {
 	Local   Host
 	// Remote returns a machine as the front-end on this node reaches it.
 	Remote func(context.Context, core.ServiceName, core.NodeName) Host
-	// Announce announces the MAC addresses of VMs from the hosts on which they run. It is nil if hosts can't do that.
+	// Announce announces the MAC addresses of VMs from the hosts on which they run.
 	Announce func(context.Context, core.ServiceName, []int) error
 	Log      *slog.Logger
 

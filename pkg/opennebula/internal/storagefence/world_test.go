@@ -123,9 +123,10 @@ func (w *world) fencer() Fencer {
 func (w *world) keeper(node core.NodeName) *Keeper {
 	return &Keeper{
 		Node: node, Cluster: w, Ceph: w, Local: w, Log: slog.New(slog.DiscardHandler),
-		Leader: func() core.NodeName { return w.leader },
-		View:   func(core.State) core.View { return w.view },
-		Remote: func(context.Context, core.ServiceName, core.NodeName) Host { return w },
+		Leader:   func() core.NodeName { return w.leader },
+		View:     func(core.State) core.View { return w.view },
+		Remote:   func(context.Context, core.ServiceName, core.NodeName) Host { return w },
+		Announce: func(context.Context, core.ServiceName, []int) error { return nil },
 	}
 }
 

@@ -148,12 +148,7 @@ func (p restartParts) IsOff(ctx context.Context, name core.NodeName) (bool, erro
 	return p.server.IsOff(ctx, name)
 }
 
-func (p restartParts) EndLogins(ctx context.Context, host string) error {
-	_, err := p.EndAndCountLogins(ctx, host)
-	return err
-}
-
-func (p restartParts) EndAndCountLogins(ctx context.Context, host string) (int, error) {
+func (p restartParts) EndLogins(ctx context.Context, host string) (int, error) {
 	return p.server.EndLogins(ctx, p.service, host)
 }
 

@@ -28,7 +28,7 @@ func TestResultOfEndLogins(t *testing.T) {
 	} {
 		s := &Server{Daemon: &access.Daemon{}}
 		accesstest.RespondWith(s.Daemon, c.result.Code, c.result.Output, c.result.Err)
-		count, err := restartParts{s, "one"}.EndAndCountLogins(t.Context(), "n1")
+		count, err := restartParts{s, "one"}.EndLogins(t.Context(), "n1")
 		if count != c.count || !accesstest.ErrorContains(err, c.fails) || errors.Is(err, accesstest.ErrBroken) != (c.result.Err != nil) {
 			t.Errorf("%s: %d, %v", name, count, err)
 		}
