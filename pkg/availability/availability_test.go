@@ -20,7 +20,7 @@ type step struct {
 	took   time.Duration
 }
 
-func history(steps ...step) []core.Event {
+func eventsOf(steps ...step) []core.Event {
 	var all []core.Event
 	for i, s := range append([]step{{0, core.EventStarted, "", 0}}, steps...) {
 		e := core.Event{Kind: s.kind, Service: "front", Reason: s.reason}
@@ -57,7 +57,7 @@ func TestAvailability(t *testing.T) {
 			[]step{{100, core.EventProblem, "its network is lost there: no carrier", 0}, {160, core.EventResolved, "its network is back there", 0}}, result{1, 60, 0},
 		},
 	} {
-		state := core.State{History: history(c.steps...)}
+		state := core.State{History: eventsOf(c.steps...)}
 		a := ledgerOf(&state, event.DecodeAll(state.History), "front").availability(diagnosis.Service{}, reporttest.StartTime.Add(1000*s))
 		if got := (result{a.Outages, a.Down, a.Planned}); got != c.want || a.Percent != 100-c.want.down/10 {
 			t.Errorf("%s: %+v, want %+v", name, a, c.want)
@@ -98,7 +98,7 @@ func TestOutagesOutlastTheHistory(t *testing.T) {
 		steps = append(steps, step{at - 1800, core.EventFailed, "", 0}, step{at - 1790, core.EventStarted, "", 0})
 	}
 	s.History, s.NextID = nil, 0
-	for _, e := range history(steps...) {
+	for _, e := range eventsOf(steps...) {
 		e.ID = s.NextID + 1
 		s.History, s.NextID = append(s.History[max(0, len(s.History)-500):], e), e.ID
 		apply(t, &s, v, e.Wall)
@@ -141,7 +141,7 @@ func TestOpenGapOutlastsTheHistory(t *testing.T) {
 		"move":    {step{100, core.EventRelease, "switchover to b", 0}, step{700, core.EventSwitchover, "", 0}, 0, 600},
 		"network": {step{100, core.EventProblem, "its network is lost there: no carrier", 0}, step{700, core.EventResolved, "its network is back there", 0}, 600, 0},
 	} {
-		events := history(c.first, c.last)
+		events := eventsOf(c.first, c.last)
 		s := core.State{Level: core.Level}
 		put, err := ledgerTable.Put(&s, "front", ledgerOf(&s, event.DecodeAll(events[:2]), "front"))
 		if err != nil {

@@ -83,7 +83,7 @@ func TestPacemakerMaintenanceAdvice(t *testing.T) {
 	for own, want := range map[bool]string{false: "`pcs property set maintenance-mode=false`", true: "`keepone maintenance off`, which turns off Pacemaker's maintenance mode too"} {
 		snapshot := managed()
 		FactsOf.Of(snapshot.Facts.Extra).Maintenance, snapshot.State.Maintenance.On = true, own
-		if !slices.ContainsFunc(status(snapshot).Problems, func(p diagnosis.Problem) bool { return p.Next == "when the work is done: "+want }) {
+		if !slices.ContainsFunc(statusOf(snapshot).Problems, func(p diagnosis.Problem) bool { return p.Next == "when the work is done: "+want }) {
 			t.Errorf("keepone's own: %t: nothing says %q", own, want)
 		}
 	}
@@ -94,17 +94,17 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func status(snapshot op.Snapshot) diagnosis.Status {
+func statusOf(snapshot op.Snapshot) diagnosis.Status {
 	return diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
 }
 
 func TestGolden(t *testing.T) {
-	text := func(snapshot op.Snapshot) string { return reporttest.Text(t, report.StatusText, status(snapshot)) }
+	text := func(snapshot op.Snapshot) string { return reporttest.Text(t, report.StatusText, statusOf(snapshot)) }
 	for name, got := range map[string]string{
 		"status-pacemaker.txt": text(managed()), "status-pacemaker-trouble.txt": text(pacemakerTrouble()),
 		"status-pacemaker-silent.txt": text(pacemakerSilent()), "status-pacemaker-left.txt": text(pacemakerStopped()),
 		"status-pacemaker-spared.txt": text(sparedHolder()),
-		"status-pacemaker.json":       reporttest.JSON(t, StatusOf.Of(status(pacemakerTrouble()).Extra)),
+		"status-pacemaker.json":       reporttest.JSON(t, StatusOf.Of(statusOf(pacemakerTrouble()).Extra)),
 	} {
 		t.Run(name, func(t *testing.T) { reporttest.Golden(t, name, got) })
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // The keeper of these tests begins at 2000-01-01 00:00, for which the volume has a snapshot.
-const history = "daily-19991230-0000 before-upgrade !hourly-19991230-0100 weekly-19991227-0000 daily-19991231-0000 hourly-19991231-2300 daily-20000101-0000"
+const olderSnapshots = "daily-19991230-0000 before-upgrade !hourly-19991230-0100 weekly-19991227-0000 daily-19991231-0000 hourly-19991231-2300 daily-20000101-0000"
 
 var defaultSchedule = core.SnapshotSpec{Hourly: 24, Daily: 7}
 
@@ -29,17 +29,17 @@ func TestOldestScheduledSnapshotsGiveWay(t *testing.T) {
 		left   string
 		events int
 	}{
-		"there is space":           {true, perSnapshot(0.05), time.Minute, history, 0},
+		"there is space":           {true, perSnapshot(0.05), time.Minute, olderSnapshots, 0},
 		"a thin pool, at once":     {true, perSnapshot(0.25), time.Second, operators + " hourly-19991231-2300 daily-20000101-0000", 1},
-		"Ceph, after one reading":  {false, perSnapshot(0.25), 50 * time.Second, strings.TrimPrefix(history, "daily-19991230-0000 "), 1},
+		"Ceph, after one reading":  {false, perSnapshot(0.25), 50 * time.Second, strings.TrimPrefix(olderSnapshots, "daily-19991230-0000 "), 1},
 		"Ceph, later":              {false, perSnapshot(0.25), 30 * time.Minute, operators + " hourly-19991231-2300 daily-20000101-0000", 1},
 		"the pool stays full":      {true, perSnapshot(0.6), 30 * time.Hour, operators, 2},
-		"the usage is unknown":     {false, func(int) (float64, error) { return 1, errors.New("no response") }, 30 * time.Minute, history, 0},
-		"Ceph's reading is frozen": {false, func(int) (float64, error) { return 0.9, nil }, 5 * time.Hour, strings.TrimPrefix(history, "daily-19991230-0000 "), 1},
+		"the usage is unknown":     {false, func(int) (float64, error) { return 1, errors.New("no response") }, 30 * time.Minute, olderSnapshots, 0},
+		"Ceph's reading is frozen": {false, func(int) (float64, error) { return 0.9, nil }, 5 * time.Hour, strings.TrimPrefix(olderSnapshots, "daily-19991230-0000 "), 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				v := &volume{names: strings.Fields(history), usage: c.usage}
+				v := &volume{names: strings.Fields(olderSnapshots), usage: c.usage}
 				keepSnapshots(t, v, core.VolumeSpec{Thin: c.isThin, Snapshots: defaultSchedule}, nil)
 				v.after(c.after)
 				if left := strings.Join(v.names, " "); left != c.left || v.shortages != c.events {
@@ -52,10 +52,10 @@ func TestOldestScheduledSnapshotsGiveWay(t *testing.T) {
 
 func TestSnapshotInUseIsSkippedForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &volume{names: strings.Fields(history), usage: perSnapshot(0.15), inUse: "daily-19991230-0000"}
+		v := &volume{names: strings.Fields(olderSnapshots), usage: perSnapshot(0.15), inUse: "daily-19991230-0000"}
 		keepSnapshots(t, v, core.VolumeSpec{Thin: true, Snapshots: defaultSchedule}, nil)
 		v.after(time.Second)
-		if left := strings.Join(v.names, " "); left != strings.Replace(history, "daily-19991231-0000 ", "", 1) {
+		if left := strings.Join(v.names, " "); left != strings.Replace(olderSnapshots, "daily-19991231-0000 ", "", 1) {
 			t.Errorf("left are %s", left)
 		}
 	})

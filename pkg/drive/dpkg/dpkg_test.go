@@ -16,19 +16,19 @@ func TestRepack(t *testing.T) {
 	}
 	first, second, dir := newRoot(t, true), newRoot(t, false), t.TempDir()
 	tree := t.TempDir()
-	write(t, tree, "DEBIAN/control", "Package: demo\nVersion: 1.2-3\nArchitecture: all\nMaintainer: m <m@example.invalid>\nDescription: short\n long\n .\n longer\n", 0o644)
-	write(t, tree, "DEBIAN/conffiles", "/etc/default/demo\n/etc/demo.conf\n", 0o644)
-	write(t, tree, "etc/default/demo", "OPTS=\n", 0o644)
-	write(t, tree, "etc/demo.conf", "as delivered\n", 0o640)
-	write(t, tree, "lib/demo/unit", "in a linked folder\n", 0o644)
-	write(t, tree, "usr/sbin/demo", "#!/bin/sh\n", 0o755)
+	writeFile(t, tree, "DEBIAN/control", "Package: demo\nVersion: 1.2-3\nArchitecture: all\nMaintainer: m <m@example.invalid>\nDescription: short\n long\n .\n longer\n", 0o644)
+	writeFile(t, tree, "DEBIAN/conffiles", "/etc/default/demo\n/etc/demo.conf\n", 0o644)
+	writeFile(t, tree, "etc/default/demo", "OPTS=\n", 0o644)
+	writeFile(t, tree, "etc/demo.conf", "as delivered\n", 0o640)
+	writeFile(t, tree, "lib/demo/unit", "in a linked folder\n", 0o644)
+	writeFile(t, tree, "usr/sbin/demo", "#!/bin/sh\n", 0o755)
 	if err := os.Symlink("demo", filepath.Join(tree, "usr/sbin/alias")); err != nil {
 		t.Fatal(err)
 	}
 	run(t, "sh", "-c", `cd "$0" && find etc lib usr -type f | xargs md5sum | grep -v etc/ >DEBIAN/md5sums`, tree)
 	run(t, "dpkg-deb", "--root-owner-group", "--build", tree, filepath.Join(dir, "original.deb"))
 	install(t, first, filepath.Join(dir, "original.deb"))
-	write(t, first, "etc/default/demo", "OPTS=--secret\n", 0o644)
+	writeFile(t, first, "etc/default/demo", "OPTS=--secret\n", 0o644)
 
 	packed, err := Repack(t.Context(), first, "demo", dir)
 	if err != nil {
@@ -51,7 +51,7 @@ func TestRepack(t *testing.T) {
 		t.Errorf("version and description: %q", version)
 	}
 
-	write(t, first, "usr/sbin/demo", "#!/bin/sh\nchanged\n", 0o755)
+	writeFile(t, first, "usr/sbin/demo", "#!/bin/sh\nchanged\n", 0o755)
 	if _, err := Repack(t.Context(), first, "demo", dir); err == nil || !strings.Contains(err.Error(), "/usr/sbin/demo differs from what the package installed") {
 		t.Errorf("a changed program was packed: %v", err)
 	}
@@ -64,7 +64,7 @@ func TestRepack(t *testing.T) {
 func newRoot(t *testing.T, merged bool) string {
 	t.Helper()
 	root := t.TempDir()
-	write(t, root, "var/lib/dpkg/status", "", 0o644)
+	writeFile(t, root, "var/lib/dpkg/status", "", 0o644)
 	for _, dir := range []string{"var/lib/dpkg/info", "var/lib/dpkg/updates", "var/lib/dpkg/triggers", "usr/lib"} {
 		if err := os.MkdirAll(filepath.Join(root, dir), 0o755); err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func install(t *testing.T, root, file string) {
 	run(t, "dpkg", "--root="+root, "--force-not-root", "--force-bad-path", "--log=/dev/null", "--install", file)
 }
 
-func write(t *testing.T, root, path, text string, mode os.FileMode) {
+func writeFile(t *testing.T, root, path, text string, mode os.FileMode) {
 	t.Helper()
 	full := filepath.Join(root, path)
 	if err := os.MkdirAll(filepath.Dir(full), 0o755); err != nil {

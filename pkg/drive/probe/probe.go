@@ -63,8 +63,8 @@ type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 // DefaultTimeout applies to a spec without a timeout.
 const DefaultTimeout = 2 * time.Second
 
-// New returns the probe for a spec.
-func New(spec core.ProbeSpec, parts Parts) (Probe, error) {
+// ForSpec returns the probe for a spec.
+func ForSpec(spec core.ProbeSpec, parts Parts) (Probe, error) {
 	ask, err := newCheck(spec, parts)
 	if err != nil {
 		return nil, fmt.Errorf("create %s probe: %w", spec.Kind, err)

@@ -89,7 +89,7 @@ func (r row) play(t *testing.T) {
 	}))
 	defer server.Close()
 	at := netip.MustParseAddrPort(server.Listener.Addr().String())
-	p, err := probe.New(core.ProbeSpec{Kind: r.kind, Port: int(at.Port()), User: r.user}, probe.Parts{
+	p, err := probe.ForSpec(core.ProbeSpec{Kind: r.kind, Port: int(at.Port()), User: r.user}, probe.Parts{
 		Host: at.Addr(), Secret: func() (string, error) { return "pa<ss&", nil },
 	})
 	if err != nil {
@@ -113,7 +113,7 @@ func TestTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := netip.MustParseAddrPort(listener.Addr().String())
-	p, err := probe.New(core.ProbeSpec{Kind: "tcp", Port: int(at.Port())}, probe.Parts{Host: at.Addr()})
+	p, err := probe.ForSpec(core.ProbeSpec{Kind: "tcp", Port: int(at.Port())}, probe.Parts{Host: at.Addr()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestSilenceIsATimeout(t *testing.T) {
 	at := netip.MustParseAddrPort(listener.Addr().String())
 	for _, kind := range []string{"http", "opennebula", "raftstatus"} {
 		spec := core.ProbeSpec{Kind: kind, Port: int(at.Port()), User: "u", Timeout: 50 * time.Millisecond}
-		p, err := probe.New(spec, probe.Parts{Host: at.Addr(), Secret: func() (string, error) { return "p", nil }})
+		p, err := probe.ForSpec(spec, probe.Parts{Host: at.Addr(), Secret: func() (string, error) { return "p", nil }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -159,7 +159,7 @@ func TestExec(t *testing.T) {
 		"late":     {0, context.DeadlineExceeded, core.ProbeTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, err := probe.New(core.ProbeSpec{Kind: "exec", Command: []string{"/bin/check", "-v"}}, probe.Parts{
+			p, err := probe.ForSpec(core.ProbeSpec{Kind: "exec", Command: []string{"/bin/check", "-v"}}, probe.Parts{
 				Exec: func(_ context.Context, argv []string) (int, string, error) {
 					return row.code, strings.Join(argv, " ") + strings.Repeat("\n\xff line", 999), row.err
 				},
@@ -180,7 +180,7 @@ func TestNewRefuses(t *testing.T) {
 	for _, spec := range []core.ProbeSpec{
 		{Kind: "ping", Port: 1}, {Kind: "tcp"}, {Kind: "tcp", Port: 70000}, {Kind: "exec"},
 	} {
-		if _, err := probe.New(spec, host); !errors.Is(err, probe.ErrSpec) {
+		if _, err := probe.ForSpec(spec, host); !errors.Is(err, probe.ErrSpec) {
 			t.Errorf("%+v: %v", spec, err)
 		}
 	}
@@ -208,7 +208,7 @@ func TestLongStatusLine(t *testing.T) {
 		}()
 		at := netip.MustParseAddrPort(listener.Addr().String())
 		for _, kind := range []string{"http", "opennebula"} {
-			p, err := probe.New(core.ProbeSpec{Kind: kind, Port: int(at.Port()), Timeout: 10 * time.Second}, probe.Parts{Host: at.Addr()})
+			p, err := probe.ForSpec(core.ProbeSpec{Kind: kind, Port: int(at.Port()), Timeout: 10 * time.Second}, probe.Parts{Host: at.Addr()})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -232,7 +232,7 @@ func TestClosedInTheMiddle(t *testing.T) {
 	defer server.Close()
 	at := netip.MustParseAddrPort(server.Listener.Addr().String())
 	for _, kind := range []string{"http", "opennebula"} {
-		p, err := probe.New(core.ProbeSpec{Kind: kind, Port: int(at.Port())}, probe.Parts{Host: at.Addr()})
+		p, err := probe.ForSpec(core.ProbeSpec{Kind: kind, Port: int(at.Port())}, probe.Parts{Host: at.Addr()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -251,7 +251,7 @@ func TestUnreadablePassword(t *testing.T) {
 	at := netip.MustParseAddrPort(server.Listener.Addr().String())
 	var probes []probe.Probe
 	for _, kind := range []string{"opennebula", "raftstatus"} {
-		p, err := probe.New(core.ProbeSpec{Kind: kind, Port: int(at.Port()), User: "oneadmin"}, probe.Parts{
+		p, err := probe.ForSpec(core.ProbeSpec{Kind: kind, Port: int(at.Port()), User: "oneadmin"}, probe.Parts{
 			Host: at.Addr(), Secret: func() (string, error) { return "", errors.New("sealed by another cluster") },
 		})
 		if err != nil {

@@ -49,7 +49,7 @@ type testNode struct {
 	plans           []worker.Plan
 	progress        []worker.Progress // of the next activation; StepMapped waits for Go
 	hangs           bool              // the helper never ends
-	helper          *helper           // of the last start
+	helper          *fakeHelper       // of the last start
 	leased          bool
 	addressOwner    AddressOwner  // found on the network
 	announceBlocked chan struct{} // announcements hang until it is closed; nil: they don't
@@ -440,8 +440,8 @@ func (b *testNode) units(ctx context.Context, _ core.ServiceName) Unit {
 	return unit
 }
 
-// helper is a fake activation.
-type helper struct {
+// fakeHelper is a fake activation.
+type fakeHelper struct {
 	b        *testNode
 	progress chan worker.Progress
 	gone     chan struct{}
@@ -454,13 +454,13 @@ func (b *testNode) Start(_ context.Context, p worker.Plan) (Activation, error) {
 	defer b.mu.Unlock()
 	b.record("start %d/%d", p.Epoch, p.Attempt)
 	b.plans = append(b.plans, p)
-	h := &helper{b: b, progress: make(chan worker.Progress, 16), gone: make(chan struct{}, 1), killed: make(chan struct{})}
+	h := &fakeHelper{b: b, progress: make(chan worker.Progress, 16), gone: make(chan struct{}, 1), killed: make(chan struct{})}
 	b.helper = h
 	go h.work(p, b.progress, b.hangs)
 	return h, nil
 }
 
-func (h *helper) work(plan worker.Plan, script []worker.Progress, hangs bool) {
+func (h *fakeHelper) work(plan worker.Plan, script []worker.Progress, hangs bool) {
 	defer close(h.progress)
 	for _, p := range script {
 		select {
@@ -486,7 +486,7 @@ func (h *helper) work(plan worker.Plan, script []worker.Progress, hangs bool) {
 	}
 }
 
-func (h *helper) effect(plan worker.Plan, step worker.Step) {
+func (h *fakeHelper) effect(plan worker.Plan, step worker.Step) {
 	b := h.b
 	switch step {
 	case worker.StepLease:
@@ -510,9 +510,9 @@ func (h *helper) effect(plan worker.Plan, step worker.Step) {
 	}
 }
 
-func (h *helper) Progress() <-chan worker.Progress { return h.progress }
+func (h *fakeHelper) Progress() <-chan worker.Progress { return h.progress }
 
-func (h *helper) Go() error {
+func (h *fakeHelper) Go() error {
 	h.b.mu.Lock()
 	defer h.b.mu.Unlock()
 	h.b.record("go")
@@ -520,7 +520,7 @@ func (h *helper) Go() error {
 	return nil
 }
 
-func (h *helper) Kill() { h.once.Do(func() { close(h.killed) }) }
+func (h *fakeHelper) Kill() { h.once.Do(func() { close(h.killed) }) }
 
 // time is virtual in a synctest bubble, and every goroutine must have ended
 func bubble(t *testing.T, f func(*testing.T)) {

@@ -137,7 +137,7 @@ func (p *Prober) probe(svc core.ServiceSpec, spec core.ProbeSpec) (probe.Probe, 
 			return p.dial(ctx, svc.Name, network, address)
 		}
 	}
-	made, err := probe.New(spec, parts)
+	made, err := probe.ForSpec(spec, parts)
 	if err != nil {
 		return nil, fmt.Errorf("create %s probe of %s: %w", spec.Kind, svc.Name, err)
 	}

@@ -119,7 +119,7 @@ func TestDoctor(t *testing.T) {
 		{reported: status{State: stateUnused}},
 		{err: errors.New("it runs another version")},
 	} {
-		checks := doctor{
+		checks := collector{
 			state: func() core.State { return core.State{Nodes: map[core.NodeName]core.Node{"n2": {}}} },
 			call: func(_ context.Context, _ core.NodeName, _ string, _, response any) error {
 				*response.(*status) = c.reported

@@ -37,15 +37,15 @@ func (k *keeper) serve(context.Context, core.NodeName, json.RawMessage) (any, er
 	return k.status(), nil
 }
 
-// doctor collects the status of all members.
-type doctor struct {
+// collector collects the status of all members.
+type collector struct {
 	state func() core.State
 	call  func(ctx context.Context, node core.NodeName, method string, request, response any) error
 }
 
 // checks returns a line for each node that uses AppArmor. A member that does not respond, or that runs an
 // older version, gets none: doctor has other lines for both.
-func (d doctor) checks(ctx context.Context) []op.Check {
+func (d collector) checks(ctx context.Context) []op.Check {
 	ctx, cancel := clock.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	cluster := d.state()
