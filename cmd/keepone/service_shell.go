@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
@@ -90,6 +90,6 @@ func enterContainer(ctx context.Context, c *console.Console, service core.Servic
 
 // isContainerRunning queries LXC and not the cluster, because the container is needed most when the cluster has a problem.
 func isContainerRunning(ctx context.Context, container []string) bool {
-	state, err := drive.Output(ctx, slices.Concat([]string{"lxc-info", "--state", "--no-humanize"}, container)...)
+	state, err := program.Output(ctx, slices.Concat([]string{"lxc-info", "--state", "--no-humanize"}, container)...)
 	return err == nil && strings.TrimSpace(string(state)) == "RUNNING"
 }

@@ -12,9 +12,9 @@ import (
 	"io"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/worker"

@@ -17,12 +17,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/cmd/keeponed/app"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/activate/activatetest"
 	"github.com/keepone-ha/keepone/pkg/node/agent/agenttest"

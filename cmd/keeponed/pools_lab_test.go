@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 

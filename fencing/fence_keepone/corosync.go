@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // errNotQuorate means that corosync has no quorum or does not respond.
@@ -15,7 +15,7 @@ var errNotQuorate = errors.New("corosync is not quorate on this node")
 // corosyncQuorate returns nil if this node's corosync is quorate. It parses the tool's output, because the meaning
 // of the exit code differs between versions.
 func corosyncQuorate(ctx context.Context) error {
-	out, err := drive.Run(ctx, "corosync-quorumtool", "-s")
+	out, err := program.Run(ctx, "corosync-quorumtool", "-s")
 	if quorate(string(out)) {
 		return nil
 	}
@@ -45,7 +45,7 @@ func quorate(text string) bool {
 // corosyncHosts returns the names in corosync's node list, which Pacemaker uses too. It returns none if corosync
 // does not respond.
 func corosyncHosts(ctx context.Context) []string {
-	out, _ := drive.Run(ctx, "corosync-cmapctl", "nodelist.")
+	out, _ := program.Run(ctx, "corosync-cmapctl", "nodelist.")
 	return hostNames(string(out))
 }
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
@@ -35,7 +35,7 @@ func kernelProblem(ctx context.Context, keyring, user string) error {
 		if isNew {
 			modprobe = []string{"modprobe", "rbd"}
 		}
-		_, err := drive.Run(ctx, modprobe...)
+		_, err := program.Run(ctx, modprobe...)
 		if ctx.Err() != nil {
 			return fmt.Errorf("the module rbd could not be checked: %w", err)
 		}
@@ -107,8 +107,8 @@ func libraryProblem(ctx context.Context, keyring, user string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, err := drive.Output(ctx, "ceph-authtool", keyring, "--list")
-	if failed, hasRun := errors.AsType[*drive.Error](err); hasRun && failed.Code > 0 {
+	_, err := program.Output(ctx, "ceph-authtool", keyring, "--list")
+	if failed, hasRun := errors.AsType[*program.Error](err); hasRun && failed.Code > 0 {
 		return cause
 	}
 	return nil // if the program has not run, the first connection shows the problem

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
@@ -27,7 +27,7 @@ func startUnits(ctx context.Context) (bool, error) {
 	}
 	starting, cancel := context.WithTimeout(ctx, unitsTimeout)
 	defer cancel()
-	if _, err := drive.Run(starting, strings.Fields(StartCommand)...); err != nil {
+	if _, err := program.Run(starting, strings.Fields(StartCommand)...); err != nil {
 		if ctx.Err() != nil { // systemctl would only report the interruption
 			return false, fmt.Errorf("%w: the command was interrupted while keepone started. systemd continues: `keepone status` shows it", console.ErrUnknown)
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/operate/console"

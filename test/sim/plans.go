@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	realceph "github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/nut"
 	"github.com/keepone-ha/keepone/pkg/node/worker"

@@ -20,7 +20,7 @@ import (
 // speakToPrograms are the files whose strings are commands for other programs, parts of their responses, or the lines
 // of a stored file. Only the errors in them are replaced.
 var speakToPrograms = []string{
-	"pkg/drive",
+	"pkg/base/program",
 	"pkg/base/xmlrpc",
 	"pkg/node/guard/lease_file.go",
 	"pkg/node/guard/peers.go",

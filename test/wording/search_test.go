@@ -24,7 +24,7 @@ var readOtherText = map[string]string{
 	"pkg/cluster/config/setting.go":     "the reference of a setting, whose first sentence becomes a comment",
 	"pkg/cluster/config/toml.go":        "errors of the TOML library",
 	"pkg/cluster/pki/invitation.go":     "a command line that an operator has pasted",
-	"pkg/drive":                         "the output of other programs, and files of the kernel",
+	"pkg/base/program":                         "the output of other programs, and files of the kernel",
 	"pkg/install/adopt":                 "the output of rsync and systemctl",
 	"pkg/install/bridge/ifupdown.go":    "/etc/network/interfaces",
 	"pkg/install/remote/facts.go":       "the output of keepone --version on another machine",

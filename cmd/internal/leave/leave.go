@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -220,7 +220,7 @@ func (d *departure) retire(ctx context.Context, copied core.Epoch) error {
 func (d *departure) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lxcTimeout)
 	defer cancel()
-	_, err := drive.Run(ctx, "lxc-start", "-P", d.Path, "-n", string(d.Service))
+	_, err := program.Run(ctx, "lxc-start", "-P", d.Path, "-n", string(d.Service))
 	return err
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/base/pace"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
@@ -190,7 +190,7 @@ func scopes(file config.NodeFile, log *slog.Logger) func(context.Context, core.S
 	if !systemd.Running() || file.CgroupRoot != release.DefaultCgroupRoot {
 		return nil
 	}
-	limit := pace.New(scopeTimeout, maxScopeTimeout)
+	limit := clock.New(scopeTimeout, maxScopeTimeout)
 	return func(ctx context.Context, service core.ServiceName, pid int) (string, error) {
 		scope := systemd.Scope{
 			Path: release.Scope(file.CgroupRoot, service), Description: "keepone: container of " + string(service),

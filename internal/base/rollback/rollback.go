@@ -11,9 +11,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // Image is an image and its snapshots.

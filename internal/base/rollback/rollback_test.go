@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 var errCut = errors.New("the power was cut")

@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

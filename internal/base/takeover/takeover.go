@@ -1,6 +1,6 @@
 // Package takeover defines the steps by which a volume changes holders: how the old holder is cut off, and what
 // the new one does before its first read. It does no I/O itself. takeover.go contains the steps for an RBD image,
-// and lun.go those for a LUN. The drivers in pkg/drive implement its interfaces.
+// and lun.go those for a LUN. The drivers in pkg/base/program implement its interfaces.
 // node/activate/takeover/takeovertest contains the tests that they and their fakes must pass.
 package takeover
 
@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

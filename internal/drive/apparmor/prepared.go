@@ -17,7 +17,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // sourceTime is the modification time of every prepared source. The parser gives a cached file the time of
@@ -97,7 +97,7 @@ func (n Node) Prepare(ctx context.Context, dir string, source []byte) (compiled 
 		}
 	}
 	// -Q skips the kernel. The other flags are those of LXC.
-	if _, err := drive.Run(ctx, "nice", "-n", "19", parser, "-QWL", cache, sourcePath); err != nil {
+	if _, err := program.Run(ctx, "nice", "-n", "19", parser, "-QWL", cache, sourcePath); err != nil {
 		return false, fmt.Errorf("compile AppArmor profile: %w", err)
 	}
 	entries, err := readCache(cache, name)

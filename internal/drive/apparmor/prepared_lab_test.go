@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/containerspec"
-	"github.com/keepone-ha/keepone/internal/base/shell"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 // machine is a Node with the real parser, for a kernel whose features are in a file.
@@ -81,14 +81,14 @@ func (m machine) start(text string, wantCompiled bool) {
 	m.t.Helper()
 	onVolume := filepath.Join(m.t.TempDir(), containerspec.ProfileFile(volume))
 	if source, _ := m.Install(volume); source != "" {
-		_, err := drive.Run(m.t.Context(), "cp", "-p", source, onVolume)
+		_, err := program.Run(m.t.Context(), "cp", "-p", source, onVolume)
 		m.must(err)
 	}
 	if old, _ := os.ReadFile(onVolume); string(old) != text {
 		time.Sleep(10 * time.Millisecond) // the times of files advance in ticks
 		m.write(onVolume, text)
 	}
-	out, err := drive.Run(m.t.Context(), parser, "--show-cache", "-QWL", m.LXCCache, onVolume)
+	out, err := program.Run(m.t.Context(), parser, "--show-cache", "-QWL", m.LXCCache, onVolume)
 	m.must(err)
 	if compiled := !strings.Contains(string(out), "Cache hit"); compiled != wantCompiled {
 		m.t.Fatalf("the start compiled: %t, expected %t\n%s", compiled, wantCompiled, out)

@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // timeout applies to each request and each run of ovs-vsctl. The daemons normally respond within milliseconds.
@@ -119,6 +119,6 @@ func vsctl(ctx context.Context, commands ...[]string) error {
 	for _, command := range commands {
 		argv = append(append(argv, "--"), command...)
 	}
-	_, err := drive.Run(ctx, argv...)
+	_, err := program.Run(ctx, argv...)
 	return err
 }

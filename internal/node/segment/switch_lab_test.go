@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/drive/ovs/ovstest"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 )
 
 func TestMain(m *testing.M) {

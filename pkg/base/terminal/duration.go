@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 )
 
 const day = 24 * time.Hour

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
-	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 )
 
 // setting declares one key of a table whose values are stored in T. The key's row in the manual and its lines in

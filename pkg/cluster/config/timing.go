@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

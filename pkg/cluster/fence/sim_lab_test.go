@@ -18,14 +18,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence/fencetest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
 // sim is a real ipmi_sim on loopback; its machine's power is a file. The file `stuck` makes it take orders and

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // readTimeout is the timeout for the read that distinguishes hanging storage from a slow file system. It is short,
@@ -87,7 +87,7 @@ func wrongFileSystem(device, fs, found string) error {
 
 // checkError explains the result of e2fsck. ended is false if e2fsck timed out. block and readErr are from readHead.
 func checkError(device string, ended bool, err error, block []byte, readErr error) error {
-	var ran *drive.Error
+	var ran *program.Error
 	errors.As(err, &ran)
 	output := outputOf(ran, err)
 	said := func(texts ...string) bool {
@@ -125,7 +125,7 @@ func checkError(device string, ended bool, err error, block []byte, readErr erro
 
 // outputOf returns the last lines of a program's output, or its error if there are none. It leaves
 // out "run e2fsck", with which the error begins and which would read as advice.
-func outputOf(ran *drive.Error, err error) string {
+func outputOf(ran *program.Error, err error) string {
 	if ran == nil {
 		return err.Error()
 	}

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Output of e2fsck -p 1.47.0, without the other lines.
@@ -79,13 +79,13 @@ func TestCauseOfFailedCheck(t *testing.T) {
 		"no e2fsck":              {-1, "", blockOf("ext4"), nil, fault.CodeFileSystem, "can't run on this node", false},
 		"something else":         {8, "e2fsck: out of memory\n", blockOf("ext4"), nil, fault.CodeFileSystem, "out of memory", false},
 	} {
-		err := checkError("/dev/x", true, &drive.Error{Program: "e2fsck", Code: test.exit, Output: test.said, Err: errors.New("exit")}, test.block, test.readErr)
+		err := checkError("/dev/x", true, &program.Error{Program: "e2fsck", Code: test.exit, Output: test.said, Err: errors.New("exit")}, test.block, test.readErr)
 		wantCause(t, name, err, test.code, test.want, test.damaged)
 	}
-	if err := checkError("/dev/x", true, &drive.Error{Code: 1, Err: errors.New("exit")}, blockOf("ext4"), nil); err != nil {
+	if err := checkError("/dev/x", true, &program.Error{Code: 1, Err: errors.New("exit")}, blockOf("ext4"), nil); err != nil {
 		t.Errorf("corrected: %v", err)
 	}
-	late := &drive.Error{Code: -1, Err: context.DeadlineExceeded}
+	late := &program.Error{Code: -1, Err: context.DeadlineExceeded}
 	wantCause(t, "slow", checkError("/dev/x", false, late, blockOf("ext4"), nil), fault.CodeUnknown, "start_limit", true)
 	wantCause(t, "hangs", checkError("/dev/x", false, late, nil, errIO), fault.CodeCephAway, "ceph status", false)
 }

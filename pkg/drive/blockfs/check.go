@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os/exec"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Exit codes of e2fsck(8) are a sum of bits.
@@ -22,7 +22,7 @@ func Check(ctx context.Context, device, fs string) error {
 	if fs != "ext4" {
 		return nil
 	}
-	_, err := drive.Run(ctx, "e2fsck", "-p", device)
+	_, err := program.Run(ctx, "e2fsck", "-p", device)
 	if err == nil {
 		return nil
 	}
@@ -43,7 +43,7 @@ func Format(ctx context.Context, device, fs string) error {
 	if fs == "xfs" {
 		err = formatXFS(ctx, device)
 	} else {
-		_, err = drive.Run(ctx, "mkfs.ext4", "-q", "-E", "nodiscard", "-O", ext4Features, device)
+		_, err = program.Run(ctx, "mkfs.ext4", "-q", "-E", "nodiscard", "-O", ext4Features, device)
 	}
 	if err != nil {
 		return fmt.Errorf("create file system: %w", err)

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Nodes may run different releases, and each must be able to check and mount a volume that another
@@ -50,7 +50,7 @@ func xfsOptions(version string) ([]string, error) {
 // formatXFS creates an XFS file system. It reads the result, because a later mkfs.xfs may enable
 // features that newerXFSFeatures does not list.
 func formatXFS(ctx context.Context, device string) error {
-	version, err := drive.Output(ctx, "mkfs.xfs", "-V")
+	version, err := program.Output(ctx, "mkfs.xfs", "-V")
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func formatXFS(ctx context.Context, device string) error {
 		return err
 	}
 	// With sectors of 512 bytes, a backup could not be restored to a LUN with sectors of 4096.
-	if _, err := drive.Run(ctx, slices.Concat([]string{"mkfs.xfs", "-q", "-K", "-s", "size=4096"}, options, []string{device})...); err != nil {
+	if _, err := program.Run(ctx, slices.Concat([]string{"mkfs.xfs", "-q", "-K", "-s", "size=4096"}, options, []string{device})...); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // the storage may be recovering from a fault

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // growSlack is the part of a device that a complete file system may leave unused.

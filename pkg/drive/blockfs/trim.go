@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 const (
@@ -34,7 +34,7 @@ func TrimPart(ctx context.Context, dir, fs string, offset uint64) (next uint64, 
 		next = offset + length
 		argv = append(argv, "--length", strconv.FormatUint(length, 10))
 	}
-	if _, err := drive.Run(ctx, append(argv, dir)...); err != nil {
+	if _, err := program.Run(ctx, append(argv, dir)...); err != nil {
 		return 0, fmt.Errorf("trim the file system at %s: %w", dir, err)
 	}
 	return next, nil

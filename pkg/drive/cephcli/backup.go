@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // RBD runs `rbd` for as long as Ceph needs, and returns what it printed.
@@ -22,7 +22,7 @@ func (c Client) stream(ctx context.Context, in io.Reader, out io.Writer, args ..
 	if err := keyring.Check(c.Conf, c.Keyring, c.User); err != nil { // else the program aborts
 		return fmt.Errorf("%w: %w", ErrDenied, err)
 	}
-	return explain(drive.Stream(ctx, in, out, append(append([]string{"rbd"}, c.connection(ctx)...), args...)...))
+	return explain(program.Stream(ctx, in, out, append(append([]string{"rbd"}, c.connection(ctx)...), args...)...))
 }
 
 // Snapshots returns the names of an image's snapshots.

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Errors that an operator can correct.
@@ -64,7 +64,7 @@ func (c Client) run(ctx context.Context, argv ...string) ([]byte, error) {
 	if err := keyring.Check(c.Conf, c.Keyring, c.User); err != nil { // else the program aborts
 		return nil, fmt.Errorf("%w: %w", ErrDenied, err)
 	}
-	out, err := drive.Output(ctx, append(argv, c.connection(ctx)...)...)
+	out, err := program.Output(ctx, append(argv, c.connection(ctx)...)...)
 	err = explain(err)
 	if err != nil && !errors.Is(err, ErrSilent) {
 		if problem := keyring.Explain(c.Keyring, c.User); problem != nil {
@@ -80,7 +80,7 @@ var logged = regexp.MustCompile(`(?m)^\d{4}-\d\d-\d\dT.*\n?`)
 // explain returns the error of one of Ceph's programs, with its cause if that is known. It removes
 // what Ceph's library has logged.
 func explain(err error) error {
-	var failed *drive.Error
+	var failed *program.Error
 	if !errors.As(err, &failed) {
 		return err
 	}

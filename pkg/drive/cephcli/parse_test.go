@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // recorded returns the answer of a real Ceph 16.2.
@@ -114,12 +114,12 @@ func TestExplain(t *testing.T) {
 		"Error EACCES: access denied":                                          ErrDenied,
 		"rbd: error opening pool 'gone': (2) No such file or directory":        nil,
 	} {
-		got := explain(&drive.Error{Program: "ceph", Code: 1, Output: output, Err: errors.New("exit status 1")})
+		got := explain(&program.Error{Program: "ceph", Code: 1, Output: output, Err: errors.New("exit status 1")})
 		if known := errors.Is(got, ErrSilent) || errors.Is(got, ErrDenied); known != (want != nil) || known && !errors.Is(got, want) {
 			t.Errorf("%s: %v", output, got)
 		}
 	}
-	noisy := &drive.Error{Program: "ceph", Code: 5, Err: errors.New("exit status 5"), Output: "2026-12-22T09:18:54.438+0000 7fb2c0d9c6c0 -1 monclient: keyring not found\n" +
+	noisy := &program.Error{Program: "ceph", Code: 5, Err: errors.New("exit status 5"), Output: "2026-12-22T09:18:54.438+0000 7fb2c0d9c6c0 -1 monclient: keyring not found\n" +
 		"[errno 5] RADOS I/O error (error connecting to the cluster)\n"}
 	if got := explain(noisy).Error(); got != "run ceph: exit status 5: [errno 5] RADOS I/O error (error connecting to the cluster)" {
 		t.Error(got)

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 )
 
@@ -107,7 +107,7 @@ func TestRealPools(t *testing.T) {
 	run("osd pool application enable files cephfs")
 
 	script := CreatePoolsScript([]string{"by-script", cephtest.Pool})
-	if out, err := drive.Run(ctx, "env", "CEPH_CONF="+filepath.Join(cluster.Dir, "ceph.conf"), "sh", "-ec", script); err != nil {
+	if out, err := program.Run(ctx, "env", "CEPH_CONF="+filepath.Join(cluster.Dir, "ceph.conf"), "sh", "-ec", script); err != nil {
 		t.Fatalf("run the script: %v: %s", err, out)
 	}
 	if err := errors.Join(admin.CreatePool(ctx, "keepone"), admin.CreatePool(ctx, cephtest.Pool)); err != nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // ErrNoUser is returned for a user that Ceph does not have.
@@ -153,7 +153,7 @@ func (c Client) IsRejected(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	_, err := c.ceph(ctx, "fsid")
-	var failed *drive.Error
+	var failed *program.Error
 	if errors.As(err, &failed) && strings.Contains(failed.Output, "RADOS permission denied") {
 		return true, nil
 	}

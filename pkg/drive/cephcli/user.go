@@ -8,7 +8,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Caps are the caps of a user for the monitors, the OSDs and the managers.
@@ -43,7 +43,7 @@ func (c Client) PutUser(ctx context.Context, name string, caps Caps) (string, er
 // user returns a user. It has no key if it does not exist.
 func (c Client) user(ctx context.Context, entity string) (user, error) {
 	out, err := c.ceph(ctx, "auth", "get", entity, "--format", "json")
-	var failed *drive.Error
+	var failed *program.Error
 	switch {
 	case errors.As(err, &failed) && failed.Code == int(syscall.ENOENT):
 		return user{}, nil

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // ErrNotRunning means that corosync does not respond on this node.
@@ -44,8 +44,8 @@ func ReadTotem(ctx context.Context) (Totem, error) {
 func query(ctx context.Context, argv ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	out, err := drive.Output(ctx, argv...)
-	var fail *drive.Error
+	out, err := program.Output(ctx, argv...)
+	var fail *program.Error
 	switch {
 	case err == nil, errors.As(err, &fail) && fail.Code == notQuorate && len(out) > 0:
 		return out, nil

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // ErrNoSimulator means that crm_simulate is not installed.
@@ -69,7 +69,7 @@ func (c Copy) Start(ctx context.Context, resource string) error {
 func (c Copy) run(ctx context.Context, argv []string) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	if err := drive.StreamWith(ctx, []string{"CIB_file=" + c.file()}, nil, io.Discard, argv...); err != nil {
+	if err := program.StreamWith(ctx, []string{"CIB_file=" + c.file()}, nil, io.Discard, argv...); err != nil {
 		return fmt.Errorf("change a copy of the CIB: %w", explain(err))
 	}
 	return nil
@@ -137,7 +137,7 @@ func (c Copy) Simulate(ctx context.Context, e Events) (Transition, error) {
 // simulate runs crm_simulate on the CIB in one file, and writes the result to another.
 func simulate(ctx context.Context, from, to string, args ...string) (Transition, error) {
 	argv := []string{"crm_simulate", "--simulate", "--output-as=xml", "--xml-file", from, "--save-output", to}
-	out, failure := drive.Output(ctx, slices.Concat(argv, args)...)
+	out, failure := program.Output(ctx, slices.Concat(argv, args)...)
 	t, err := ParseTransition(out)
 	if failure != nil && errors.Is(err, errEndsAtEvents) {
 		return Transition{}, failure

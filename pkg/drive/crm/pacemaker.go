@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Errors of Pacemaker's tools.
@@ -33,7 +33,7 @@ const (
 func ReadStatus(ctx context.Context) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	out, err := drive.Output(ctx, "crm_mon", "-1", "--output-as=xml", "--fence-history=2")
+	out, err := program.Output(ctx, "crm_mon", "-1", "--output-as=xml", "--fence-history=2")
 	if err == nil {
 		return Parse(out)
 	}
@@ -47,7 +47,7 @@ func ReadStatus(ctx context.Context) (Status, error) {
 func ReadCIB(ctx context.Context) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	out, err := drive.Output(ctx, "cibadmin", "--query")
+	out, err := program.Output(ctx, "cibadmin", "--query")
 	if err != nil {
 		return nil, fmt.Errorf("read the CIB: %w", explain(err))
 	}
@@ -173,7 +173,7 @@ func exists(ctx context.Context, resource string) bool {
 func run(ctx context.Context, bound time.Duration, what string, argv ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	if _, err := drive.Run(ctx, argv...); err != nil {
+	if _, err := program.Run(ctx, argv...); err != nil {
 		return fmt.Errorf("%s: %w", what, explain(err))
 	}
 	return nil
@@ -181,7 +181,7 @@ func run(ctx context.Context, bound time.Duration, what string, argv ...string) 
 
 // explain adds the meaning of the exit code to a tool's error (crm_error -X -l).
 func explain(err error) error {
-	var fail *drive.Error
+	var fail *program.Error
 	if !errors.As(err, &fail) {
 		return err
 	}

@@ -5,7 +5,7 @@ import (
 	"encoding/xml"
 	"fmt"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Version changes with every change of the CIB, also of its status section.
@@ -20,7 +20,7 @@ type Version struct {
 func ReadVersion(ctx context.Context) (Version, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	out, err := drive.Output(ctx, "cibadmin", "--query", "--no-children")
+	out, err := program.Output(ctx, "cibadmin", "--query", "--no-children")
 	if err != nil {
 		return Version{}, fmt.Errorf("read the version of the CIB: %w", explain(err))
 	}

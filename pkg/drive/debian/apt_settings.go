@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // This file finds what the node's apt needs besides its sources, so that the same sources work for a new container.
@@ -21,7 +21,7 @@ const settingsFile = "etc/apt/apt.conf.d/90keepone-node"
 
 // connectionSettings returns the lines of the node's configuration about proxies and certificates.
 func connectionSettings(ctx context.Context) ([]string, error) {
-	out, err := drive.Output(ctx, "apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::ftp::Proxy")
+	out, err := program.Output(ctx, "apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::ftp::Proxy")
 	if err != nil {
 		return nil, fmt.Errorf("read the settings of apt: %w", err)
 	}

@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/bootfiles"
-	"github.com/keepone-ha/keepone/internal/base/shell"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 // included are the packages that a front-end needs before those of OpenNebula can be installed.
@@ -101,7 +101,7 @@ func bootstrap(ctx context.Context, root, release string, sources []string, sett
 		const copyAll = `umask 022; for f in %s; do mkdir -p "$1${f%%/*}" && cp --dereference --preserve=mode "$f" "$1$f" || exit; done`
 		argv = append(argv, "--setup-hook="+fmt.Sprintf(copyAll, shell.Join(files...)))
 	}
-	out, err := drive.Run(ctx, slices.Concat(argv, []string{release, root}, sources)...)
+	out, err := program.Run(ctx, slices.Concat(argv, []string{release, root}, sources)...)
 	if causes := aptErrors.FindAllString(string(out), maxCauses); err != nil && len(causes) > 0 {
 		return errors.New(strings.Join(causes, "; "))
 	}

@@ -21,11 +21,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// Run runs a program and returns its output. It is drive.Output, or a fake in tests.
+// Run runs a program and returns its output. It is program.Output, or a fake in tests.
 type Run func(ctx context.Context, argv ...string) ([]byte, error)
 
 // Cache is the cache of one activation.
@@ -40,7 +40,7 @@ type Cache struct {
 func (c Cache) run(ctx context.Context, argv ...string) (string, error) {
 	run := c.Run
 	if run == nil {
-		run = drive.Output
+		run = program.Output
 	}
 	out, err := run(ctx, argv...)
 	return strings.TrimSpace(string(out)), err
@@ -170,7 +170,7 @@ func (c Cache) Remove(ctx context.Context) error {
 
 func (c Cache) remove(ctx context.Context, name string) error {
 	_, err := c.run(ctx, "dmsetup", "remove", "--retry", name)
-	var ran *drive.Error
+	var ran *program.Error
 	if errors.As(err, &ran) && ctx.Err() == nil && strings.Contains(ran.Output, "No such device") {
 		return nil
 	}

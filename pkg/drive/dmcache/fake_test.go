@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // fake has the parts of LVM and the device mapper that a cache uses. The real ones pass the same
@@ -85,8 +85,8 @@ func (f *fake) Read(device string) string {
 	return meta.cached
 }
 
-func failed(program, output string) error {
-	return &drive.Error{Program: program, Code: 5, Output: output, Err: fmt.Errorf("exit status 5")}
+func failed(binary, output string) error {
+	return &program.Error{Program: binary, Code: 5, Output: output, Err: fmt.Errorf("exit status 5")}
 }
 
 func (f *fake) Run(_ context.Context, argv ...string) ([]byte, error) {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // real uses this machine's LVM and device mapper, on loop devices.
@@ -40,7 +40,7 @@ func TestReal(t *testing.T) {
 
 func (r *real) must(argv ...string) string {
 	r.t.Helper()
-	out, err := drive.Run(context.Background(), argv...)
+	out, err := program.Run(context.Background(), argv...)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func (r *real) loop(name string, size int64) string {
 }
 
 func (r *real) Run(ctx context.Context, argv ...string) ([]byte, error) {
-	out, err := drive.Output(ctx, argv...)
+	out, err := program.Output(ctx, argv...)
 	if argv[0] == "lvs" && r.opened != nil {
 		_ = r.opened.Close()
 		r.opened = nil

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 const (
@@ -216,7 +216,7 @@ func (c Cache) createVolume(ctx context.Context, have []lv, part string, size ui
 	}
 	_, err := c.lvm(ctx, "lvcreate", "--yes", "--wipesignatures", "n", "--zero", "n", "--size", strconv.FormatUint(size, 10)+"b",
 		"--addtag", tagKeepone, "--name", c.volume(part), c.Spec.Group)
-	var ran *drive.Error
+	var ran *program.Error
 	if errors.As(err, &ran) && strings.Contains(ran.Output, "already exists") {
 		return nil // the daemon creates them ahead, and may have done so just now
 	}

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Repack writes a package file with what is installed of the named package, and returns its path in
@@ -32,7 +32,7 @@ func Repack(ctx context.Context, root, name, dir string) (string, error) {
 	}
 	file := filepath.Join(dir, name+".deb")
 	// Fast compression: the file is sent once, over a local network.
-	if _, err := drive.Run(ctx, "dpkg-deb", "--root-owner-group", "-Zgzip", "-z1", "--build", tree, file); err != nil {
+	if _, err := program.Run(ctx, "dpkg-deb", "--root-owner-group", "-Zgzip", "-z1", "--build", tree, file); err != nil {
 		return "", fmt.Errorf("pack %s: %w", name, err)
 	}
 	return file, nil
@@ -45,14 +45,14 @@ type packer struct {
 }
 
 func (p *packer) query(args ...string) (string, error) {
-	out, err := drive.Output(p.ctx, append([]string{"dpkg-query", "--admindir=" + filepath.Join(p.root, "var/lib/dpkg")}, args...)...)
+	out, err := program.Output(p.ctx, append([]string{"dpkg-query", "--admindir=" + filepath.Join(p.root, "var/lib/dpkg")}, args...)...)
 	return string(out), err
 }
 
 // findChanges compares the files with their checksums in the package.
 func (p *packer) findChanges() error {
-	out, err := drive.Output(p.ctx, "dpkg", "--root="+p.root, "--verify", p.name)
-	var failed *drive.Error
+	out, err := program.Output(p.ctx, "dpkg", "--root="+p.root, "--verify", p.name)
+	var failed *program.Error
 	if err != nil && (!errors.As(err, &failed) || failed.Code != 1) { // 1: a file has changed
 		return err
 	}

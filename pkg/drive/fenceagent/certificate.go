@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // No CA vouches for a device with the option ssl_insecure. So its first certificate is pinned, and its login is sent to
@@ -152,7 +152,7 @@ func (a *Agent) pinnedCommand(ctx context.Context, program string, pinned Certif
 // afterPinnedRun records what a program with a pin has met. It returns ErrCertificate if that was another certificate,
 // and otherwise the program's error.
 func (a *Agent) afterPinnedRun(ctx context.Context, pinned Certificate, err error) error {
-	failed, hasFailed := errors.AsType[*drive.Error](err)
+	failed, hasFailed := errors.AsType[*program.Error](err)
 	switch {
 	case err == nil, hasFailed && failed.Code == offCode:
 		a.pins.Observe(PinName(a.spec), pinned)

@@ -18,8 +18,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // ErrUnusable is returned for an agent that is missing, cuts no power, or does not know an option.
@@ -61,7 +61,7 @@ var statusLine = regexp.MustCompile(`(?m)^Status: (ON|OFF)\s*$`)
 // agent's word for it too.
 func (a *Agent) IsOn(ctx context.Context) (bool, error) {
 	out, took, err := a.run(ctx, "status")
-	var failed *drive.Error
+	var failed *program.Error
 	said := ""
 	if found := statusLine.FindSubmatch(out); found != nil {
 		said = string(found[1])
@@ -146,7 +146,7 @@ func (a *Agent) options() (options core.AgentOptions, secrets []string, err erro
 func (a *Agent) run(ctx context.Context, action string) ([]byte, time.Duration, error) {
 	limited, cancel := context.WithTimeout(ctx, a.spec.Limit)
 	defer cancel()
-	program, err := a.checked(limited)
+	binary, err := a.checked(limited)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -156,8 +156,8 @@ func (a *Agent) run(ctx context.Context, action string) ([]byte, time.Duration, 
 	}
 	const most = 16 << 10
 	out := &firstBytes{most: most}
-	took, err := a.execute(limited, program, a.input(options, action), out)
-	var failed *drive.Error
+	took, err := a.execute(limited, binary, a.input(options, action), out)
+	var failed *program.Error
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, 0, a.timeoutError(action, ctx.Err() != nil)
@@ -168,16 +168,16 @@ func (a *Agent) run(ctx context.Context, action string) ([]byte, time.Duration, 
 }
 
 // execute runs the agent's program, with the device's pin if it needs one. It returns how long the program has taken.
-func (a *Agent) execute(ctx context.Context, program, input string, out io.Writer) (took time.Duration, err error) {
-	argv := []string{program}
+func (a *Agent) execute(ctx context.Context, binary, input string, out io.Writer) (took time.Duration, err error) {
+	argv := []string{binary}
 	pinned, isPinned := a.pin(ctx)
 	if isPinned {
-		if argv, err = a.pinnedCommand(ctx, program, pinned); err != nil {
+		if argv, err = a.pinnedCommand(ctx, binary, pinned); err != nil {
 			return 0, err
 		}
 	}
 	began := time.Now()
-	err = drive.Stream(ctx, strings.NewReader(input), out, argv...)
+	err = program.Stream(ctx, strings.NewReader(input), out, argv...)
 	took = time.Since(began)
 	if isPinned {
 		err = a.afterPinnedRun(ctx, pinned, err)
@@ -288,19 +288,19 @@ func (a *Agent) find() (string, error) {
 // "off" proves nothing about the machine. An unknown option would be ignored, and may be the outlet.
 func (a *Agent) checked(ctx context.Context) (string, error) {
 	a.mu.Lock()
-	program := a.program
+	binary := a.program
 	a.mu.Unlock()
-	if program != "" {
-		return program, nil
+	if binary != "" {
+		return binary, nil
 	}
 	if !a.spec.SwitchesPower() {
 		return "", fmt.Errorf("%w: it reports off for a machine that is only unreachable", ErrUnusable)
 	}
-	program, err := a.find()
+	binary, err := a.find()
 	if err != nil {
 		return "", err
 	}
-	text, err := drive.Output(ctx, program, "-o", "metadata")
+	text, err := program.Output(ctx, binary, "-o", "metadata")
 	var m metadata
 	if err == nil {
 		err = xml.Unmarshal(text, &m)
@@ -320,8 +320,8 @@ func (a *Agent) checked(ctx context.Context) (string, error) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.program, a.metadata = program, m
-	return program, nil
+	a.program, a.metadata = binary, m
+	return binary, nil
 }
 
 // firstBytes keeps the beginning of an output. A program that hangs may write to it later.

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // pinScript defines the Python functions pin and on_certificate.
@@ -75,7 +75,7 @@ func (a *Agent) requestByLibrary(ctx context.Context, s service, path string) (r
 	if isPinned {
 		err = a.afterPinnedRun(ctx, pinned, err)
 	}
-	if failed, ok := errors.AsType[*drive.Error](err); ok {
+	if failed, ok := errors.AsType[*program.Error](err); ok {
 		failed.Output = reason(failed.Output, []string{s.password})
 	}
 	if err != nil {
@@ -94,7 +94,7 @@ func (a *Agent) requestByLibrary(ctx context.Context, s service, path string) (r
 // certificateByLibrary is fetchCertificate for a device that only the agent's interpreter reaches.
 func (a *Agent) certificateByLibrary(ctx context.Context, address string) (Certificate, error) {
 	der, err := a.runScript(ctx, nil, certificateScript, "https://"+address)
-	if failed, ok := errors.AsType[*drive.Error](err); ok {
+	if failed, ok := errors.AsType[*program.Error](err); ok {
 		failed.Output = reason(failed.Output, nil)
 	}
 	if err != nil {
@@ -105,16 +105,16 @@ func (a *Agent) certificateByLibrary(ctx context.Context, address string) (Certi
 
 // runScript runs pinScript and then script with the agent's interpreter, and returns the output.
 func (a *Agent) runScript(ctx context.Context, in io.Reader, script string, arguments ...string) ([]byte, error) {
-	program, err := a.find()
+	binary, err := a.find()
 	if err != nil {
 		return nil, err
 	}
-	interpreter, err := interpreterOf(program)
+	interpreter, err := interpreterOf(binary)
 	if err != nil {
 		return nil, err
 	}
 	out := &firstBytes{most: 2 * maxResponse}
-	err = drive.Stream(ctx, in, out, slices.Concat(interpreter, []string{"-I", "-c", pinScript + script}, arguments)...)
+	err = program.Stream(ctx, in, out, slices.Concat(interpreter, []string{"-I", "-c", pinScript + script}, arguments)...)
 	return out.bytes(), err
 }
 

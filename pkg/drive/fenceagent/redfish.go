@@ -9,8 +9,8 @@ import (
 	"net"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // fence_redfish does not print the UUID of its system, so this file requests it from the service. It finds the service
@@ -113,7 +113,7 @@ func (a *Agent) serviceOf(ctx context.Context, options core.AgentOptions) (servi
 		return s, nil
 	}
 	// The agent ignores the exit code. The script's output is in no error, because it may contain the password.
-	out, err := drive.Output(ctx, "/bin/sh", "-c", script)
+	out, err := program.Output(ctx, "/bin/sh", "-c", script)
 	s.password = strings.TrimRight(string(out), " \t\r\n\v\f")
 	if err != nil && s.password == "" {
 		return service{}, cmp.Or(ctx.Err(), errors.New("its password_script has failed, and printed no password"))

@@ -12,14 +12,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // callTimeout is the timeout for one call of a firewall's program. firewall-cmd is written in Python and takes a
 // second on a slow machine.
 const callTimeout = 20 * time.Second
 
-// Run runs a program and returns its output. It is drive.Output, or a fake in tests.
+// Run runs a program and returns its output. It is program.Output, or a fake in tests.
 type Run func(ctx context.Context, argv ...string) ([]byte, error)
 
 // Tool is the program that manages the rules.
@@ -41,7 +41,7 @@ type Access struct {
 
 // Host is the firewall of this machine. Its zero value works.
 type Host struct {
-	Run Run // nil: drive.Output
+	Run Run // nil: program.Output
 }
 
 func (h Host) call(ctx context.Context, argv ...string) (string, error) {
@@ -52,7 +52,7 @@ func (h Host) call(ctx context.Context, argv ...string) (string, error) {
 		if _, err := exec.LookPath(argv[0]); err != nil {
 			return "", err
 		}
-		run = drive.Output
+		run = program.Output
 	}
 	out, err := run(ctx, argv...)
 	return strings.TrimSpace(string(out)), err

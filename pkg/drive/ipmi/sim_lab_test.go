@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
 // powerScript is ipmi_sim's chassis_control: a machine whose power is the content of a file. `late` makes it

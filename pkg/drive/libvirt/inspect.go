@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 // dumpScript compresses the XML, because a front-end's container returns little output.

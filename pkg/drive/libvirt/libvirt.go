@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 // Limit is the timeout for the queries to one host, whose libvirtd may hang.
@@ -53,7 +53,7 @@ var ErrNone = errors.New("it has no libvirt")
 type Exec func(ctx context.Context, argv ...string) ([]byte, error)
 
 // Here runs commands on this machine.
-func Here(ctx context.Context, argv ...string) ([]byte, error) { return drive.Output(ctx, argv...) }
+func Here(ctx context.Context, argv ...string) ([]byte, error) { return program.Output(ctx, argv...) }
 
 // VMs returns the VMs of OpenNebula that run on a host. It returns within Limit.
 func VMs(ctx context.Context, run Exec) ([]VM, error) {
@@ -126,7 +126,7 @@ func List(ctx context.Context, run Exec) (Domains, error) {
 // virsh runs commands against the system instance of libvirt, which OpenNebula uses.
 func virsh(ctx context.Context, run Exec, command ...string) ([]byte, error) {
 	out, err := run(ctx, append([]string{"virsh", "--readonly", "--quiet", "--connect", "qemu:///system"}, command...)...)
-	var failed *drive.Error
+	var failed *program.Error
 	switch {
 	case err == nil:
 		return out, nil

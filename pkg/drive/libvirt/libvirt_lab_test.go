@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 )
 
 func TestMain(m *testing.M) { os.Exit(nstest.Main(m, startLibvirt)) }

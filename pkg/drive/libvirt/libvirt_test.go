@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // virshOf answers like virsh on a host with these domains.
@@ -26,7 +26,7 @@ func virshOf(names []string, gone string) Exec {
 		for command := range strings.SplitSeq(strings.TrimSuffix(argv[len(argv)-1], ";"), ";") {
 			name := strings.TrimPrefix(command, "dumpxml ")
 			if name == gone {
-				err = &drive.Error{Program: "virsh", Code: 1, Err: errors.New("exit status 1"), Output: "error: failed to get domain"}
+				err = &program.Error{Program: "virsh", Code: 1, Err: errors.New("exit status 1"), Output: "error: failed to get domain"}
 				continue
 			}
 			fmt.Fprintf(&out, "<domain><name>%s</name><uuid>u</uuid></domain>\n\n", name)
@@ -57,10 +57,10 @@ func TestNoAnswer(t *testing.T) {
 		err  error
 		none bool
 	}{
-		"no virsh":                     {&drive.Error{Program: "virsh", Code: -1, Err: os.ErrNotExist}, true},
-		"no virsh, by a remote shell":  {&drive.Error{Program: "ssh", Code: NotFound, Err: errors.New("exit status 127")}, true},
-		"libvirtd is stopped":          {&drive.Error{Program: "virsh", Code: 1, Err: errors.New("exit status 1")}, false},
-		"the host can't be reached":    {&drive.Error{Program: "ssh", Code: 255, Err: errors.New("exit status 255")}, false},
+		"no virsh":                     {&program.Error{Program: "virsh", Code: -1, Err: os.ErrNotExist}, true},
+		"no virsh, by a remote shell":  {&program.Error{Program: "ssh", Code: NotFound, Err: errors.New("exit status 127")}, true},
+		"libvirtd is stopped":          {&program.Error{Program: "virsh", Code: 1, Err: errors.New("exit status 1")}, false},
+		"the host can't be reached":    {&program.Error{Program: "ssh", Code: 255, Err: errors.New("exit status 255")}, false},
 		"virsh ends without an answer": {errors.New("signal: killed"), false},
 	} {
 		vms, err := VMs(t.Context(), func(context.Context, ...string) ([]byte, error) { return nil, c.err })

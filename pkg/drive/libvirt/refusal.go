@@ -8,7 +8,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // CephLogin is how a VM reaches the pool of one of its disks.
@@ -101,7 +101,7 @@ func (h Host) IsRefusedByCeph(ctx context.Context, login CephLogin) (bool, error
 		}
 	}
 	_, err := h.Run(ctx, append(argv, "namespace", "list", "--pool="+login.Pool)...) // one small read
-	failed, hasExitCode := errors.AsType[*drive.Error](err)
+	failed, hasExitCode := errors.AsType[*program.Error](err)
 	switch {
 	case hasExitCode && failed.Code == exitBlocklisted:
 		return true, nil

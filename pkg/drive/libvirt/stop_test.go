@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // fakeVirsh has VM 2 with a TPM, lacks VM 3, and refuses to stop VM 4. VM 1 stops only after VM 5 has got its request.
@@ -25,7 +25,9 @@ esac
 `
 
 func TestStopRunsForAllVMsAtOnce(t *testing.T) {
-	remote := Remote(func(ctx context.Context, script string) ([]byte, error) { return drive.Output(ctx, "sh", "-c", script) })
+	remote := Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return program.Output(ctx, "sh", "-c", script)
+	})
 	for command, request := range map[string]func() (Results, error){
 		"shutdown": func() (Results, error) { return ShutDown(t.Context(), Here, []int{1, 2, 3, 4, 5}) },
 		"destroy":  func() (Results, error) { return Destroy(t.Context(), remote, []int{1, 2, 3, 4, 5}) },

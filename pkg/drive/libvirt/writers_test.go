@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 const bootLine = "boot 0f0e0d0c-1111-4222-8333-000000000001 500 71"
@@ -153,7 +153,7 @@ func TestParseCephLogins(t *testing.T) {
 func TestOnlyTheBlocklistIsARefusal(t *testing.T) {
 	for code, want := range map[int]string{108: "true false", 2: "false true", 110: "false true", 13: "false true"} {
 		host := Host{Run: func(context.Context, ...string) ([]byte, error) {
-			return nil, &drive.Error{Code: code, Err: errors.New("failed")}
+			return nil, &program.Error{Code: code, Err: errors.New("failed")}
 		}}
 		isRefused, err := host.IsRefusedByCeph(t.Context(), CephLogin{Pool: "one"})
 		if fmt.Sprint(isRefused, err != nil) != want {

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // The reasons why a BMC can't be read.
@@ -35,7 +35,7 @@ const (
 
 // BMC is this node's BMC. Its zero value works.
 type BMC struct {
-	Run func(ctx context.Context, argv ...string) ([]byte, error) // nil: drive.Output
+	Run func(ctx context.Context, argv ...string) ([]byte, error) // nil: program.Output
 }
 
 func (b BMC) tool(ctx context.Context, args ...string) (string, error) {
@@ -43,7 +43,7 @@ func (b BMC) tool(ctx context.Context, args ...string) (string, error) {
 	defer cancel()
 	run := b.Run
 	if run == nil {
-		run = drive.Output
+		run = program.Output
 	}
 	out, err := run(ctx, append([]string{"ipmitool", "-I", "open"}, args...)...)
 	return string(out), err
@@ -62,7 +62,7 @@ func Open(ctx context.Context) (BMC, error) {
 			return BMC{}, nil
 		}
 		// It fails on a machine without a BMC. The missing device shows that too.
-		_, _ = drive.Run(ctx, "modprobe", module)
+		_, _ = program.Run(ctx, "modprobe", module)
 	}
 	for { // udev may create the device a moment later
 		if _, err := os.Stat(device); err == nil {

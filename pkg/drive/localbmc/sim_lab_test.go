@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 const simConfig = `name "node"
@@ -65,7 +65,7 @@ func simBMC(t *testing.T) (BMC, int) {
 		_ = cmd.Wait()
 	})
 	run := func(ctx context.Context, argv ...string) ([]byte, error) {
-		return drive.Output(ctx, append(login(port, "admin", "secret", "ADMINISTRATOR"), argv[3:]...)...)
+		return program.Output(ctx, append(login(port, "admin", "secret", "ADMINISTRATOR"), argv[3:]...)...)
 	}
 	for end := time.Now().Add(10 * time.Second); ; {
 		_, err := run(t.Context(), "", "", "", "mc", "info")
@@ -97,10 +97,10 @@ func TestRealBMC(t *testing.T) {
 		if err := bmc.SetUser(t.Context(), ports[0], "keepone", password); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := drive.Output(t.Context(), append(login(port, "keepone", password, "OPERATOR"), "power", "status")...); err != nil {
+		if _, err := program.Output(t.Context(), append(login(port, "keepone", password, "OPERATOR"), "power", "status")...); err != nil {
 			t.Errorf("login: %v", err)
 		}
-		if _, err := drive.Output(t.Context(), append(login(port, "keepone", was, "OPERATOR"), "power", "status")...); err == nil {
+		if _, err := program.Output(t.Context(), append(login(port, "keepone", was, "OPERATOR"), "power", "status")...); err == nil {
 			t.Error("another password works")
 		}
 		was = password

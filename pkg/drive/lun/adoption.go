@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // An adoption keeps Header.Making set until the old front-end has stopped for good, and sets it again when the

@@ -8,10 +8,10 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Content returns the header, or nil for an empty LUN. It refuses a LUN that something else uses, or has written.
@@ -45,12 +45,12 @@ func (u *Unit) ContentOfAnyOwner(ctx context.Context) (*Header, error) {
 	}
 	// Header has moved an active path to the front: blkid would find nothing on a standby path. The kernel keeps
 	// old blocks of a path for as long as multipathd keeps it open.
-	if _, err := drive.Run(ctx, "blockdev", "--flushbufs", u.live[0].block); err != nil {
+	if _, err := program.Run(ctx, "blockdev", "--flushbufs", u.live[0].block); err != nil {
 		return nil, fmt.Errorf("find out what is on the LUN: %w", err)
 	}
 	const nothingFound = 2
-	out, err := drive.Output(ctx, "blkid", "--probe", "--output", "value", "--match-tag", "TYPE", "--match-tag", "PTTYPE", u.live[0].block)
-	switch ran, is := errors.AsType[*drive.Error](err); {
+	out, err := program.Output(ctx, "blkid", "--probe", "--output", "value", "--match-tag", "TYPE", "--match-tag", "PTTYPE", u.live[0].block)
+	switch ran, is := errors.AsType[*program.Error](err); {
 	case is && ran.Code == nothingFound:
 		return nil, nil
 	case err != nil:
@@ -120,11 +120,11 @@ func (u *Unit) isOwn(key takeover.Key) bool { return key.Related(u.Key(0)) }
 // Check loads the kernel's modules, so that a failover needs no root disk for them. It finds out whether a holder
 // can be cut off.
 func (u *Unit) Check(ctx context.Context) (*storage.Checked, error) {
-	if _, err := drive.Run(ctx, "modprobe", "--all", "sg", "dm-multipath", "dm-round-robin"); err != nil {
+	if _, err := program.Run(ctx, "modprobe", "--all", "sg", "dm-multipath", "dm-round-robin"); err != nil {
 		return nil, fmt.Errorf("a LUN needs the kernel modules sg and dm-multipath: %w", err)
 	}
 	if u.spec.Thin {
-		if _, err := drive.Run(ctx, "modprobe", "dm-thin-pool"); err != nil {
+		if _, err := program.Run(ctx, "modprobe", "dm-thin-pool"); err != nil {
 			return nil, fmt.Errorf("a thin volume needs the kernel module dm-thin-pool: %w", err)
 		}
 		for program, deb := range map[string]string{"lvm": "lvm2", "thin_check": "thin-provisioning-tools"} {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/takeover"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // DeviceName returns the name of the device over the LUN, below a service's own one.
@@ -77,7 +77,7 @@ func (u *Unit) attach(ctx context.Context, name string, size uint64, options ...
 	}
 	steps[0] = append(steps[0], "--table", fmt.Sprintf("0 %d linear %s %d", (size-Area)/512, base, Area/512))
 	for _, step := range steps {
-		if _, err := drive.Run(ctx, append([]string{"dmsetup"}, step...)...); err != nil {
+		if _, err := program.Run(ctx, append([]string{"dmsetup"}, step...)...); err != nil {
 			return "", fmt.Errorf("create a device on %s: %w", base, err)
 		}
 	}
@@ -128,7 +128,7 @@ func (l layout) removeAbove(ctx context.Context, device string) error {
 
 // dmsetup succeeds also if the device is gone.
 func (l layout) dmsetup(ctx context.Context, name string, args ...string) error {
-	if _, err := drive.Run(ctx, append(append([]string{"dmsetup"}, args...), name)...); err != nil && l.named(name) != "" {
+	if _, err := program.Run(ctx, append(append([]string{"dmsetup"}, args...), name)...); err != nil && l.named(name) != "" {
 		return err
 	}
 	return nil

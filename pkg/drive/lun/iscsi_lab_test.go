@@ -24,8 +24,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
 // The lab tests run this package against a real tgtd, and need no SCSI in the kernel. The device of a path is a file

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // The kernel reads the size and the cache mode of a path only when it scans the path. multipathd's device gets
@@ -26,7 +26,7 @@ func (u *Unit) rescan(p path) error {
 }
 
 func multipathd(ctx context.Context, args ...string) error {
-	_, err := drive.Run(ctx, append([]string{"multipathd"}, args...)...)
+	_, err := program.Run(ctx, append([]string{"multipathd"}, args...)...)
 	return err
 }
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/takeover"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // Tended remembers for each LUN on which paths the holder's key was found.
@@ -107,12 +107,12 @@ func (u *Unit) holder() (device string, key takeover.Key) {
 // rejoin suspends writes while it registers the key, because this holder may have been cut off a moment ago (I6).
 // After an error they wait until the next call succeeds.
 func (u *Unit) rejoin(ctx context.Context, name string, own takeover.Key) error {
-	_, err := drive.Run(ctx, "dmsetup", "suspend", "--noflush", "--nolockfs", "--noudevsync", name)
+	_, err := program.Run(ctx, "dmsetup", "suspend", "--noflush", "--nolockfs", "--noudevsync", name)
 	if err == nil {
 		err = takeover.LUN{Unit: u}.Rejoin(ctx, own)
 	}
 	if err == nil {
-		_, err = drive.Run(ctx, "dmsetup", "resume", "--noudevsync", name)
+		_, err = program.Run(ctx, "dmsetup", "resume", "--noudevsync", name)
 	}
 	if err != nil {
 		return fmt.Errorf("register the holder's key again: %w", err)

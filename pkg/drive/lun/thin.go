@@ -9,11 +9,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // A thin volume has a volume group of LVM after the Area. No node finds that group on the LUN itself, only on a
@@ -135,15 +135,15 @@ func (t Thin) End(ctx context.Context) error {
 	return Remove(context.WithoutCancel(ctx), t.name)
 }
 
-func (t Thin) lvm(ctx context.Context, program string, args ...string) ([]byte, error) {
+func (t Thin) lvm(ctx context.Context, binary string, args ...string) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lvmTimeout)
 	defer cancel()
-	out, err := drive.Output(ctx, append([]string{"lvm", program, "--devices", t.device, "--config", lvmConfig}, args...)...)
+	out, err := program.Output(ctx, append([]string{"lvm", binary, "--devices", t.device, "--config", lvmConfig}, args...)...)
 	if err != nil {
-		err = fmt.Errorf("%s for the thin volume on LUN %s: %w", program, t.u.spec.Name(), err)
+		err = fmt.Errorf("%s for the thin volume on LUN %s: %w", binary, t.u.spec.Name(), err)
 	}
 	return out, err
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // A stop cuts off a logical volume that a process has open. The device then fails all requests, and keeps its name
@@ -58,7 +58,7 @@ func (t Thin) renameLeftovers(ctx context.Context) error {
 		if name == "" { // its process has closed it meanwhile
 			continue
 		}
-		_, err := drive.Run(ctx, "dmsetup", "rename", name, leftoverPrefix+strings.TrimPrefix(device, "dm-"))
+		_, err := program.Run(ctx, "dmsetup", "rename", name, leftoverPrefix+strings.TrimPrefix(device, "dm-"))
 		if err != nil && t.u.named(name) != "" {
 			return fmt.Errorf("rename the device %s of the earlier volume: %w", name, err)
 		}

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/rollback"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // A snapshot is the logical volume "s" and its ID, which is its time in milliseconds. Its name is in a tag, because
@@ -259,7 +259,7 @@ func PoolUsage(ctx context.Context, device string) (float64, error) {
 	if pool == "" {
 		return 0, nil
 	}
-	status, err := drive.Output(ctx, "dmsetup", "status", "--noflush", pool)
+	status, err := program.Output(ctx, "dmsetup", "status", "--noflush", pool)
 	if err != nil {
 		return 0, fmt.Errorf("read the usage of the thin pool: %w", err)
 	}

@@ -13,8 +13,8 @@ import (
 	golxc "github.com/lxc/go-lxc"
 
 	"github.com/keepone-ha/keepone/internal/base/containerspec"
-	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/internal/drive/apparmor"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 const sysNet = "/sys/class/net"
@@ -71,7 +71,7 @@ func removeStalePorts(ports, bridges []string) error {
 	for _, port := range ports {
 		argv = append(argv, "--", "--if-exists", "del-port", port)
 	}
-	if _, err := drive.Run(ctx, argv...); err != nil && isNeeded {
+	if _, err := program.Run(ctx, argv...); err != nil && isNeeded {
 		return fail(fault.CodeContainerStart, "the container's old ports can't be removed from Open vSwitch: %v. "+
 			"Check that ovsdb-server and ovs-vswitchd are running", err)
 	}

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/internal/drive/ovs/ovstest"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
 // TestOpenVSwitch: the container starts although Open vSwitch remembers its ports, and has its tag after a reboot too.

@@ -11,7 +11,7 @@ import (
 
 	golxc "github.com/lxc/go-lxc"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // isolate removes each way out of the container from its configuration: links, shared namespaces,

@@ -17,11 +17,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
 // TestMain also runs as the short-lived process that starts a container.
@@ -158,7 +158,7 @@ func TestLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, args := range []string{"link add kobr0 type bridge forward_delay 0", "addr add 10.55.0.1/24 dev kobr0", "link set kobr0 up"} {
-		if _, err := drive.Run(t.Context(), append([]string{"ip"}, strings.Fields(args)...)...); err != nil {
+		if _, err := program.Run(t.Context(), append([]string{"ip"}, strings.Fields(args)...)...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -182,21 +182,21 @@ func TestLink(t *testing.T) {
 		t.Fatalf("start printed %q", line)
 	}
 	t.Cleanup(func() { _ = unix.Kill(pid, unix.SIGKILL) })
-	out, err := drive.Run(t.Context(), "ip", "-o", "link", "show", "master", "kobr0")
+	out, err := program.Run(t.Context(), "ip", "-o", "link", "show", "master", "kobr0")
 	if err != nil || !strings.Contains(string(out), "ko-svc@") || !strings.Contains(string(out), "k1-svc@") {
 		t.Errorf("on the bridge: %s, %v", out, err)
 	}
-	out, err = drive.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "ip", "-o", "addr")
+	out, err = program.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "ip", "-o", "addr")
 	for _, want := range []string{"10.55.0.9/24", "fd55::9/64", "10.56.0.9/24"} {
 		if err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("inside: %s, %v; want %s", out, err, want)
 		}
 	}
-	out, err = drive.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "ip", "-o", "link")
+	out, err = program.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "ip", "-o", "link")
 	if err != nil || !strings.Contains(string(out), "02:00:00:00:aa:01") || !strings.Contains(string(out), "eth1") {
 		t.Errorf("inside: %s, %v", out, err)
 	}
-	out, err = drive.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "ip", "route")
+	out, err = program.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "ip", "route")
 	if err != nil || !strings.Contains(string(out), "default via 10.55.0.1") {
 		t.Errorf("inside: %s, %v", out, err)
 	}

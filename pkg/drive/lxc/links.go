@@ -13,7 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/keepone-ha/keepone/internal/base/containerspec"
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // linkItems returns the configuration of the container's links. The service's own link replaces

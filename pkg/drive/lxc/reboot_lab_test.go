@@ -14,10 +14,10 @@ import (
 	golxc "github.com/lxc/go-lxc"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
 // cgroupOf returns the path of a process's cgroup on cgroup v2.
@@ -42,7 +42,7 @@ func TestReboot(t *testing.T) {
 	if err := lxctest.Make(dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := drive.Run(t.Context(), "ip", "link", "add", "kobr1", "type", "bridge"); err != nil {
+	if _, err := program.Run(t.Context(), "ip", "link", "add", "kobr1", "type", "bridge"); err != nil {
 		t.Fatal(err)
 	}
 	line := startInProcess(t, Options{Dir: dir, RunDir: run, Link: "ko-svc", Cgroup: cgroupOf(t, "self"), Network: core.NetworkSpec{
@@ -74,7 +74,7 @@ func TestReboot(t *testing.T) {
 		if group := cgroupOf(t, fmt.Sprint(pid)); group != first {
 			t.Errorf("the next init is in %s, the first was in %s", group, first)
 		}
-		out, err := drive.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "sh", "-c", "ip -o addr; ip -6 route")
+		out, err := program.Run(t.Context(), "nsenter", "-t", fmt.Sprint(pid), "-n", "sh", "-c", "ip -o addr; ip -6 route")
 		for _, want := range []string{"10.55.0.9/24", "fd55::9/64", "default via fd55::1"} {
 			if err != nil || !strings.Contains(string(out), want) {
 				t.Errorf("inside: %s, %v; want %s", out, err, want)

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/containerspec"
-	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 )
 
 // TestTaggedEndpoint: a request has its tag, and only a response in the same VLAN counts. The test plays the hosts, because

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 

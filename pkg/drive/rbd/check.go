@@ -12,8 +12,8 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

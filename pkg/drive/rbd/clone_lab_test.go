@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // TestClone: a snapshot is cloned beside the image's holder, which keeps its lock. The clone has the

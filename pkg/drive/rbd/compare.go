@@ -14,8 +14,8 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // listedPerObject limits the listing of a pool's objects, in relation to the image's size. Listing an object costs

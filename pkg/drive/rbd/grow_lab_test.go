@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // plain are the arguments for an image with the features that keepone uses.

@@ -31,7 +31,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // notifyTimeout is the timeout for the wait for the image's watchers. The kernel's client reads the header before

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 const goodKeyring = "[client.ha]\n\tkey = AQCQgSlruA6rCRAArLV1p/pVW4p3GNlvFikJsg==\n"

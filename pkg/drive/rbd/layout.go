@@ -7,9 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

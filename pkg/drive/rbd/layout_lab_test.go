@@ -14,8 +14,8 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 )
@@ -30,7 +30,7 @@ func runSetup(t *testing.T, dir string, uses []ceph.Use) storage.Ceph {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	if out, err := drive.Run(ctx, "env", "CEPH_CONF="+filepath.Join(cluster.Dir, "ceph.conf"), "sh", file); err != nil {
+	if out, err := program.Run(ctx, "env", "CEPH_CONF="+filepath.Join(cluster.Dir, "ceph.conf"), "sh", file); err != nil {
 		t.Fatalf("run the setup: %v: %s", err, out)
 	}
 	client := cluster.Client("keepone")

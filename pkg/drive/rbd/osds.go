@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // A client that waits for an OSD requests the newest map every quickMapEvery at first, because Ceph recovers from a proven

@@ -9,9 +9,9 @@ import (
 
 	"github.com/ceph/go-ceph/rbd"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // ownFeatures are the arguments for an image with the features that keepone uses.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ceph/go-ceph/rbd"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Repository is a restic repository.
@@ -53,8 +53,8 @@ func (r Repository) run(ctx context.Context, in io.Reader, out io.Writer, args .
 	if _, err := exec.LookPath("restic"); err != nil {
 		return ErrNotInstalled
 	}
-	err := drive.StreamWith(ctx, r.environment(os.Getenv), in, out, append([]string{"restic", "--password-file", r.PasswordFile, "--quiet"}, args...)...)
-	var failed *drive.Error
+	err := program.StreamWith(ctx, r.environment(os.Getenv), in, out, append([]string{"restic", "--password-file", r.PasswordFile, "--quiet"}, args...)...)
+	var failed *program.Error
 	if !errors.As(err, &failed) {
 		return err
 	}

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -119,19 +119,19 @@ func (k localCluster) Resume(ctx context.Context, on bool) error {
 		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 			return nil
 		}
-		if _, err := drive.Run(ctx, "systemctl", "disable", "--quiet", resumeUnit); err != nil {
+		if _, err := program.Run(ctx, "systemctl", "disable", "--quiet", resumeUnit); err != nil {
 			return err
 		}
 		return os.Remove(path)
 	}
-	program, err := os.Executable()
+	binary, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("continue after a reboot: %w", err)
 	}
-	if err := atomicfile.Write(path, fmt.Appendf(nil, resumeText, program, k.service), 0o644); err != nil {
+	if err := atomicfile.Write(path, fmt.Appendf(nil, resumeText, binary, k.service), 0o644); err != nil {
 		return fmt.Errorf("continue after a reboot: %w", err)
 	}
-	if _, err := drive.Run(ctx, "systemctl", "enable", "--quiet", resumeUnit); err != nil {
+	if _, err := program.Run(ctx, "systemctl", "enable", "--quiet", resumeUnit); err != nil {
 		return err
 	}
 	return errors.Join(atomicfile.SyncDir(filepath.Join(unitDir, "multi-user.target.wants")), atomicfile.SyncDir(unitDir))

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 

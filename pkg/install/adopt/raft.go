@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 )
 
 // States of a server in the response to one.zone.raftstatus.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 // Zone is an OpenNebula HA zone that is adopted. See docs/dev/decisions/0045-adopt-zone.md.

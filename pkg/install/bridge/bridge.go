@@ -15,7 +15,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/drive/firewall"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 )
@@ -144,7 +144,7 @@ func ask(ctx context.Context, argv ...string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	out, err := drive.Output(ctx, argv...)
+	out, err := program.Output(ctx, argv...)
 	return strings.TrimSpace(string(out)), err
 }
 

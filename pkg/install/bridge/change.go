@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
 )
 
@@ -221,7 +221,7 @@ func runAll(ctx context.Context, commands [][]string, all bool) error {
 	var errs []error
 	for _, argv := range commands {
 		ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-		_, err := drive.Run(ctx, argv...)
+		_, err := program.Run(ctx, argv...)
 		cancel()
 		if err != nil {
 			errs = append(errs, err)

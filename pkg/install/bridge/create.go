@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
@@ -67,17 +67,17 @@ func runInUnit(ctx context.Context, c *console.Console, plan Plan) error {
 	if err := change.Save(plan); err != nil {
 		return err
 	}
-	program, err := os.Executable()
+	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*Limit)
 	defer cancel()
-	_, err = drive.Run(ctx, "systemd-run", "--unit=keepone-bridge", "--description=Create the bridge "+plan.Bridge, "--wait", "--collect", "--quiet",
+	_, err = program.Run(ctx, "systemd-run", "--unit=keepone-bridge", "--description=Create the bridge "+plan.Bridge, "--wait", "--collect", "--quiet",
 		// A DHCP client that ifup starts must keep running.
 		"--property=KillMode=process", "--property=RuntimeMaxSec="+fmt.Sprint(int((2*Limit).Seconds())),
 		"--property=TimeoutStopSec="+fmt.Sprint(int(Limit.Seconds())),
-		"--property=ExecStopPost="+program+" bridge revert", program, "bridge", "apply")
+		"--property=ExecStopPost="+binary+" bridge revert", binary, "bridge", "apply")
 	if reason := change.Failure(); reason != "" {
 		return errors.New(reason)
 	}

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/firewall"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
@@ -142,7 +142,7 @@ func (m *Machine) joinGroup(ctx context.Context) error {
 	if err != nil || !agreed {
 		return err
 	}
-	if _, err := drive.Run(ctx, "gpasswd", "--add", person.Username, readers); err != nil {
+	if _, err := program.Run(ctx, "gpasswd", "--add", person.Username, readers); err != nil {
 		m.c.Notice("%s was not added to the group: %v", person.Username, err)
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
 )
 
@@ -39,7 +39,7 @@ func (m *Machine) offerWatchdogDriver(ctx context.Context, root string, devices 
 	if err != nil || !agreed {
 		return err
 	}
-	if _, err := drive.Run(ctx, "modprobe", driver); err != nil {
+	if _, err := program.Run(ctx, "modprobe", driver); err != nil {
 		m.c.Notice("The driver can't be loaded: %v.", err)
 		return nil
 	}
@@ -50,7 +50,7 @@ func (m *Machine) offerWatchdogDriver(ctx context.Context, root string, devices 
 	if err := atomicfile.Write(dropIn, []byte("[Service]\nExecStartPre=-+/sbin/modprobe "+driver+"\n"), 0o644); err != nil {
 		return fmt.Errorf("write %s: %w", dropIn, err)
 	}
-	_, _ = drive.Run(ctx, "systemctl", "daemon-reload") // the drop-in is needed only from the next boot on
+	_, _ = program.Run(ctx, "systemctl", "daemon-reload") // the drop-in is needed only from the next boot on
 	return nil
 }
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/drive/dpkg"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -58,7 +58,7 @@ func Add(ctx context.Context, c *console.Console, targets []string, answersFile 
 	if err != nil {
 		return err
 	}
-	out, err := drive.Output(ctx, "sh", "-c", factsScript)
+	out, err := program.Output(ctx, "sh", "-c", factsScript)
 	if err != nil {
 		return fmt.Errorf("add nodes: %w", err)
 	}

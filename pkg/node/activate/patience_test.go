@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // TestCephRecovers: a start waits for Ceph only if the plan allows it, and for nothing else.

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // termGrace is how long a command in a container may take to exit after SIGTERM.
@@ -26,7 +26,7 @@ func (c *Containers) Stream(ctx context.Context, dir string, argv []string, out 
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.WaitDelay = termGrace // for a process that keeps the output open
-	if err := drive.Start(context.WithoutCancel(ctx), cmd); err != nil {
+	if err := program.Start(context.WithoutCancel(ctx), cmd); err != nil {
 		return -1, fmt.Errorf("run %s: %w", argv[0], err)
 	}
 	ended := make(chan error, 1)
@@ -79,14 +79,14 @@ const lowPriority = 15
 func (c *Containers) StreamLowPriority(ctx context.Context, service core.ServiceName, argv []string, in io.Reader, out io.Writer) error {
 	// The helper can't lower its own priority soon enough, because most of its work is to load its libraries.
 	nice := []string{"nice", "-n", strconv.Itoa(lowPriority)}
-	return drive.Stream(ctx, in, out, append(nice, c.enter(c.Dir(service), argv, "--streamed")...)...)
+	return program.Stream(ctx, in, out, append(nice, c.enter(c.Dir(service), argv, "--streamed")...)...)
 }
 
 // runHelper runs a command line that enters a container, and returns the exit code and output of the command inside.
 func runHelper(ctx context.Context, helper []string, in io.Reader) (int, string, error) {
 	out := &prefixBuffer{limit: maxOutput}
-	err := drive.Stream(ctx, in, out, helper...)
-	var failed *drive.Error
+	err := program.Stream(ctx, in, out, helper...)
+	var failed *program.Error
 	switch {
 	case err == nil:
 		return 0, out.text(), nil

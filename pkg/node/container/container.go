@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // Exec runs a command in one container, and returns its exit code and output.
@@ -48,8 +48,8 @@ func (c *Containers) enter(dir string, argv []string, flags ...string) []string 
 // In returns what runs commands in the container in dir.
 func (c *Containers) In(dir string) Exec {
 	return func(ctx context.Context, argv []string) (int, string, error) {
-		out, err := drive.Run(ctx, c.enter(dir, argv)...)
-		var failed *drive.Error
+		out, err := program.Run(ctx, c.enter(dir, argv)...)
+		var failed *program.Error
 		if errors.As(err, &failed) && failed.Code >= 0 {
 			return failed.Code, string(out), nil
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // ErrInterrupted is returned when the context of a wait is done before the job has finished. The helper

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 type scriptLine struct {

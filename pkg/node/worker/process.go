@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 // maxLine is the longest line of a helper's output.
@@ -73,7 +73,7 @@ func spawn[News any](ctx context.Context, h Helpers, cmd *exec.Cmd, garbled func
 	// The start has a timeout of its own. If ctx interrupted it, the next start would have to wait for it.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
-	if err := drive.Start(ctx, cmd, started...); err != nil {
+	if err := program.Start(ctx, cmd, started...); err != nil {
 		return nil, err
 	}
 	const unread = 16 // lines, before the helper has to wait for the daemon

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/notify"
 )
 
@@ -60,8 +60,8 @@ func (p Program) run(ctx context.Context, verb, target string, order notify.Orde
 		return errors.New("the message can't be encoded")
 	}
 	var out bytes.Buffer
-	err = drive.Stream(ctx, bytes.NewReader(text), &out, string(p), verb, target)
-	var failed *drive.Error
+	err = program.Stream(ctx, bytes.NewReader(text), &out, string(p), verb, target)
+	var failed *program.Error
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s is missing: %w", p, ErrMissing)

@@ -9,17 +9,16 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/base/pace"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// The timeouts of requests to Ceph. On a slow cluster those of the first group grow, see pace.Pace.
+// The timeouts of requests to Ceph. On a slow cluster those of the first group grow, see clock.Pace.
 const (
 	inspectTimeout, maxInspectTimeout = 6 * time.Second, 12 * time.Second
 	checkTimeout, maxCheckTimeout     = 10 * time.Second, 18 * time.Second // with the inspection, half of staleAfter
@@ -41,7 +40,7 @@ type Ceph struct {
 	inspector Connection
 	fresh     chan Connection // holds the connection for checks that must connect again; empty while one runs
 
-	inspections, checks, cutOffs *pace.Pace
+	inspections, checks, cutOffs *clock.Pace
 
 	mu      sync.Mutex
 	cutters map[string]Connection // by image, so that an image that hangs does not delay the fence for another
@@ -51,7 +50,7 @@ type Ceph struct {
 func NewCeph(connect func() Connection) *Ceph {
 	c := &Ceph{
 		connect: connect, inspector: connect(), fresh: make(chan Connection, 1), cutters: map[string]Connection{},
-		inspections: pace.New(inspectTimeout, maxInspectTimeout), checks: pace.New(checkTimeout, maxCheckTimeout), cutOffs: pace.New(cutOffTimeout, maxCutOffTimeout),
+		inspections: clock.New(inspectTimeout, maxInspectTimeout), checks: clock.New(checkTimeout, maxCheckTimeout), cutOffs: clock.New(cutOffTimeout, maxCutOffTimeout),
 	}
 	c.fresh <- connect()
 	return c

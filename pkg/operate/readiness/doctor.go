@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/operate/event"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 // Differs lists how a live CIB differs from the setup, the worst differences first. Additional

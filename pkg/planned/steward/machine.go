@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/nut"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/roll"
@@ -42,7 +42,7 @@ func (u upsd) CutAndReturn(ctx context.Context, ups core.UPSSpec) error {
 func (machine) ShutDown(ctx context.Context, reboot bool) error {
 	ctx, cancel := context.WithTimeout(ctx, daemon.CallTimeout)
 	defer cancel()
-	_, err := drive.Run(ctx, "systemctl", "--no-block", map[bool]string{true: "reboot", false: "poweroff"}[reboot])
+	_, err := program.Run(ctx, "systemctl", "--no-block", map[bool]string{true: "reboot", false: "poweroff"}[reboot])
 	return err
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 )
 
 func TestMain(m *testing.M) {

@@ -10,8 +10,8 @@ import (
 	"io"
 	"path/filepath"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/drive/apparmor"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/node/worker"

@@ -10,12 +10,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
@@ -130,7 +130,7 @@ func exportFiles(ctx context.Context, mount string, order volume.ExportJob, step
 	}
 	err = progress.Follow(mount, report, func() error {
 		// With --preserve=xattr, cp fails if it can't copy an attribute, such as the capabilities of a program.
-		_, err := drive.RunDependent(ctx, "cp", "--archive", "--preserve=xattr", "--no-target-directory", filepath.Join(mount, "rootfs"), root)
+		_, err := program.RunDependent(ctx, "cp", "--archive", "--preserve=xattr", "--no-target-directory", filepath.Join(mount, "rootfs"), root)
 		return err
 	})
 	if err != nil {

@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
@@ -171,7 +171,7 @@ func guardDevice(device string) (done func(), err error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	ctx, cancel := context.WithTimeout(context.Background(), mappingTimeout)
 	defer cancel()
-	if err := drive.Start(ctx, cmd); err != nil {
+	if err := program.Start(ctx, cmd); err != nil {
 		return nil, errors.Join(fmt.Errorf("start its guard: %w", err), hold.Close())
 	}
 	return func() {

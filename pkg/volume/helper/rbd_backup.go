@@ -8,7 +8,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/volume"

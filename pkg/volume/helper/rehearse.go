@@ -19,9 +19,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/drive/apparmor"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
 	"github.com/keepone-ha/keepone/pkg/node/release"

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 const (
@@ -198,7 +198,7 @@ func (l *Launcher) start(ctx context.Context, listener *os.File) (*process, erro
 	}
 	limited, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if err := drive.Start(limited, cmd); err != nil {
+	if err := program.Start(limited, cmd); err != nil {
 		return nil, fmt.Errorf("start keepone-web: %w", err)
 	}
 	p := &process{cmd: cmd, stdin: stdin, ended: make(chan struct{})}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 )
 
 // certificateWarning is how long before its expiry a certificate is marked, as in the problems.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 )
 
 // Host runs a shell script on a KVM host, as OpenNebula's user.

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // Pool is the pool that the cluster has.
@@ -109,7 +109,7 @@ func Start(dir string) (*Cluster, error) {
 		{"ceph", "-c", f("ceph.conf"), "osd", "pool", "create", Pool, "8", "8"},
 		{"rbd", "-c", f("ceph.conf"), "pool", "init", Pool},
 	} {
-		if _, err := drive.Run(ctx, argv...); err != nil {
+		if _, err := program.Run(ctx, argv...); err != nil {
 			return nil, errors.Join(fmt.Errorf("start ceph: %w", err), c.Stop())
 		}
 	}
@@ -193,7 +193,7 @@ func (c *Cluster) Client(user string) storage.Ceph {
 
 // Run runs one of Ceph's tools as admin.
 func (c *Cluster) Run(ctx context.Context, tool string, args ...string) ([]byte, error) {
-	return drive.Run(ctx, append([]string{tool, "-c", filepath.Join(c.Dir, "ceph.conf")}, args...)...)
+	return program.Run(ctx, append([]string{tool, "-c", filepath.Join(c.Dir, "ceph.conf")}, args...)...)
 }
 
 // Signal sends sig to mon and OSD.

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
 func TestMain(m *testing.M) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
 // TestGrown waits for a mapping that gets its new size late.

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 const (
@@ -76,7 +76,7 @@ func Map(ctx context.Context, v storage.Volume, from Cluster) (device, address s
 }
 
 func (k kernel) mapImage(ctx context.Context, v storage.Volume, from Cluster) (device, address string, err error) {
-	out, err := drive.Run(ctx, argv(v, from)...)
+	out, err := program.Run(ctx, argv(v, from)...)
 	if err != nil {
 		if failure := keyFailure(cephkey.CheckKeyring(v.Ceph.Keyring, v.Ceph.User)); failure != nil {
 			return "", "", failure
@@ -111,7 +111,7 @@ func keyFailure(checked error) error {
 
 func mapFailure(ctx context.Context, err error) error {
 	code := fault.CodeUnknown
-	var ran *drive.Error
+	var ran *program.Error
 	hint := ""
 	if ctx.Err() == nil && errors.As(err, &ran) {
 		switch {
@@ -141,7 +141,7 @@ func (k kernel) clientAddress(device string) (string, error) {
 
 // Unmap flushes, unlocks and removes the mapping. It returns EBUSY if the device is still in use.
 func Unmap(ctx context.Context, device string) error {
-	if _, err := drive.Run(ctx, "rbd", "device", "unmap", device); err != nil {
+	if _, err := program.Run(ctx, "rbd", "device", "unmap", device); err != nil {
 		return fmt.Errorf("unmap %s: %w", device, err)
 	}
 	return nil

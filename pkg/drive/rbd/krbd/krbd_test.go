@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
 func TestArgv(t *testing.T) {
@@ -66,7 +66,7 @@ func TestMapFailure(t *testing.T) {
 		"modinfo: ERROR: Module rbd not found.":                                fault.CodeCephConfig,
 		"rbd: map failed: (110) Connection timed out":                          fault.CodeUnknown,
 	} {
-		err := mapFailure(t.Context(), &drive.Error{Program: "rbd", Code: 1, Output: output, Err: errors.New("exit status 1")})
+		err := mapFailure(t.Context(), &program.Error{Program: "rbd", Code: 1, Output: output, Err: errors.New("exit status 1")})
 		var failure *fault.Failure
 		if !errors.As(err, &failure) || failure.Code != want {
 			t.Errorf("%s: %v", output, err)

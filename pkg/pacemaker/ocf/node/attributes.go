@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 )
 
 // Attributes are this node's transient attributes in Pacemaker. Pacemaker deletes them when the node leaves the

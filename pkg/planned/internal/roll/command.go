@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/program"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -99,7 +99,7 @@ func (m Runner) start(ctx context.Context, codeFile string, command []string, ti
 	if m.systemd {
 		ctx, cancel := context.WithTimeout(ctx, daemon.CallTimeout)
 		defer cancel()
-		_, err := drive.Run(ctx, "systemd-run", "--collect", "--quiet", "--description=Command of keepone roll", "--property=KillMode=process", "/bin/sh", script)
+		_, err := program.Run(ctx, "systemd-run", "--collect", "--quiet", "--description=Command of keepone roll", "--property=KillMode=process", "/bin/sh", script)
 		return err
 	}
 	cmd := exec.Command("/bin/sh", script) //nolint:noctx // it outlives this daemon

@@ -13,8 +13,8 @@ import (
 	"syscall"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -44,7 +44,7 @@ type image struct {
 func openImage(ctx context.Context, ceph cephcli.Client, name string, prepareFor core.ServiceName) (backup.Store, error) {
 	i := image{ceph: ceph, name: name}
 	meta, err := ceph.Metadata(ctx, name)
-	var failed *drive.Error
+	var failed *program.Error
 	missing := errors.As(err, &failed) && failed.Code == int(syscall.ENOENT)
 	switch {
 	case missing && prepareFor == "":

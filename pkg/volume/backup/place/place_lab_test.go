@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )

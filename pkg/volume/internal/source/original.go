@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 const (
@@ -74,7 +74,7 @@ func (o Original) Disable(ctx context.Context, step func(string, ...any)) error 
 	if _, err := os.Lstat(config); errors.Is(err, fs.ErrNotExist) { // by an earlier attempt
 		return nil
 	}
-	out, err := drive.Output(ctx, "lxc-info", "--lxcpath", filepath.Dir(dir), "--name", filepath.Base(dir), "--state", "--no-humanize")
+	out, err := program.Output(ctx, "lxc-info", "--lxcpath", filepath.Dir(dir), "--name", filepath.Base(dir), "--state", "--no-humanize")
 	if err != nil {
 		return fmt.Errorf("find out whether the original container in %s runs: %w", dir, err)
 	}

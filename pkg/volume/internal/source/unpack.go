@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
 // endMark is what GNU tar prints with --block-number when it reaches the blocks of zeros that end an archive. It also
@@ -25,11 +25,11 @@ func Unpack(ctx context.Context, from, to string) error {
 		return fmt.Errorf("read %s: %w", from, err)
 	}
 	if info.IsDir() {
-		_, err = drive.RunDependent(ctx, "cp", "--archive", from+"/.", to)
+		_, err = program.RunDependent(ctx, "cp", "--archive", from+"/.", to)
 	} else {
 		err = extract(ctx, from, to)
 	}
-	if ran, is := errors.AsType[*drive.Error](err); is && strings.Contains(ran.Output, "No space left on device") {
+	if ran, is := errors.AsType[*program.Error](err); is && strings.Contains(ran.Output, "No space left on device") {
 		return &fault.Failure{Code: fault.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
 	}
 	if err == nil {
@@ -48,7 +48,7 @@ func Unpack(ctx context.Context, from, to string) error {
 }
 
 func extract(ctx context.Context, from, to string) error {
-	out, err := drive.RunDependent(ctx, "tar", "--extract", "--block-number", "--file", from, "--directory", to,
+	out, err := program.RunDependent(ctx, "tar", "--extract", "--block-number", "--file", from, "--directory", to,
 		"--numeric-owner", "--same-owner", "--preserve-permissions", "--xattrs", "--xattrs-include=*", "--acls")
 	if err == nil && !bytes.Contains(out, []byte(endMark)) {
 		return &fault.Failure{Code: fault.CodeContainerConfig, Message: fmt.Sprintf(

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"

@@ -1,13 +1,11 @@
 // Package pace adapts timeouts to the speed of this node. A fixed timeout that suits a fast node would keep a
 // slow one from ever completing a step, because each attempt would be cancelled at the same point.
-package pace
+package clock
 
 import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // margin is how many times as long as the last one a step may take.
@@ -46,11 +44,11 @@ func (p *Pace) set(limit time.Duration) {
 
 // Run runs a step with the current timeout, and adapts the timeout to the result. It uses the clock of ctx.
 func (p *Pace) Run(ctx context.Context, step func(ctx context.Context, limit time.Duration) error) error {
-	limit, began := p.Limit(), clock.Now(ctx)
-	within, cancel := clock.WithTimeout(ctx, limit)
+	limit, began := p.Limit(), Now(ctx)
+	within, cancel := WithTimeout(ctx, limit)
 	defer cancel()
 	err := step(within, limit)
-	took := clock.Since(ctx, began)
+	took := Since(ctx, began)
 	switch {
 	case err == nil:
 		p.Took(took)

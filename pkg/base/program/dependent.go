@@ -1,4 +1,4 @@
-package drive
+package program
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-// Package drive runs other programs. Below it is one driver for each outside program or device.
+// Package program runs other programs. Below it is one driver for each outside program or device.
 //
 //	blockfs    attaches, checks, mounts and grows the file system of a volume
 //	cephcli    queries and prepares Ceph with Ceph's own programs, before keepone has a key
@@ -33,4 +33,4 @@
 // Guarantees rest on rbd and lun (I2, I6, I8), on dmcache (I8), and on what ipmi and watchdog report (I3).
 // Scenarios run on fakes of the drivers. Change these five only with a test on the real program or
 // device, a lab case for the guarantee, and an entry in test/mutants/list.
-package drive
+package program
