@@ -43,7 +43,7 @@ lab=(
 	"${short[@]}"
 	ceph-mgr                                              # tells a roll that Ceph has caught up
 	openvswitch-switch                                    # the other kind of bridge
-	apparmor                                              # its parser, for the tests of internal/drive/apparmor
+	apparmor                                              # its parser, for the tests of pkg/driver/apparmor
 	crmsh pcs                                             # the shells of Pacemaker
 	"${fence_agents[@]}" psmisc rbd-fuse                  # the stock stack's agents, what they call, and its block device without krbd
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines

@@ -14,8 +14,8 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/keepone-ha/keepone/pkg/base/journal"
-	"github.com/keepone-ha/keepone/pkg/drive/pulse"
-	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
+	"github.com/keepone-ha/keepone/pkg/driver/sdnotify"
+	"github.com/keepone-ha/keepone/pkg/driver/watchdog"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
@@ -36,7 +36,7 @@ func main() {
 
 // run runs the guard until ctx ends. reportLost logs how many messages the journal did not take.
 func run(ctx context.Context, runDir, conf string, log *slog.Logger, reportLost func()) error {
-	notify := pulse.New(daemon.SdNotifyReady + "\n" + daemon.SdNotifyWatchdog) // systemd ignores all but the first READY
+	notify := sdnotify.New(daemon.SdNotifyReady + "\n" + daemon.SdNotifyWatchdog) // systemd ignores all but the first READY
 	guard.Harden(log)
 	p, err := guard.NewProcess(guard.Options{
 		RunDir: runDir, ConfFile: conf, Log: log, OpenWatchdog: openWatchdog, OnBeat: func() { notify(); reportLost() },

@@ -15,9 +15,9 @@ import (
 	"text/tabwriter"
 
 	"github.com/keepone-ha/keepone/cmd/keepone-host/internal/vmfiles"
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/base/version"
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
@@ -45,7 +45,7 @@ func main() {
 	defer stop()
 	err := runForDrivers(ctx, driver.Dir, os.Args[1:], os.Stdin, os.Stdout)
 	if errors.Is(err, errOtherCommand) {
-		err = run(ctx, containerspec.HostSocketDir, os.Args[1:], os.Stdin, os.Stdout)
+		err = run(ctx, lxcspec.HostSocketDir, os.Args[1:], os.Stdin, os.Stdout)
 	}
 	switch {
 	case err == nil:

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 )
 
 // A standalone host that reaches Ceph and no node learns of its storage fence only from Ceph's refusal. Its VMs have lost

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 )
 
 // watchedHost runs VMs whose only image is named after its Ceph cluster.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/drive/lxc"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc"
 )
 
 // commandFailed is the exit code of a command in the container. keeponed returns the same.

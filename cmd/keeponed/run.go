@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/pulse"
+	"github.com/keepone-ha/keepone/pkg/driver/sdnotify"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -91,7 +91,7 @@ func serve(ctx context.Context, file config.NodeFile, log *slog.Logger, stderr i
 	// each event, which costs as much as the work itself. System calls still run in parallel.
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(200) // a small heap: a collection costs more than the memory that it saves
-	a, err := app.New(app.Options{File: file, Binary: worker.Self, Log: log, Stderr: stderr, Turn: pulse.New(daemon.SdNotifyWatchdog)})
+	a, err := app.New(app.Options{File: file, Binary: worker.Self, Log: log, Stderr: stderr, Turn: sdnotify.New(daemon.SdNotifyWatchdog)})
 	if err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func serve(ctx context.Context, file config.NodeFile, log *slog.Logger, stderr i
 		return err
 	}
 	log.Info("ready", "node", string(file.Name), "version", version.Version)
-	pulse.New(daemon.SdNotifyReady)()
+	sdnotify.New(daemon.SdNotifyReady)()
 	select {
 	case <-ctx.Done():
 		log.Info("stopping; containers continue")

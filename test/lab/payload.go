@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 )
 
 // FrontendProgram is the program that represents the front-end. It is in BinDir or beside the lab

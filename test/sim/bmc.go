@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 // bmc is a node's BMC. It has power when the node is off, unless both outlets are.

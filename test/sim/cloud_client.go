@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // onedOf implements restart.Cloud for the daemon of one node. Unlike those of xmlrpc.go its calls take time, so a

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // OpenNebula monitors a host by an agent that it starts over SSH. The agent dies with its host. OpenNebula starts it

@@ -7,8 +7,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/corosync"
-	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/driver/corosync"
+	"github.com/keepone-ha/keepone/pkg/driver/crm"
 )
 
 // tools are the programs of Pacemaker and corosync on a node: they implement manager.Tools,

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // This file contains users who see only OpenNebula's database, and who start VMs and attach disks whenever it permits that.

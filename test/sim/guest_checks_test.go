@@ -7,7 +7,7 @@ import (
 
 	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // The tests of this file do wrong what keepone does right. The simulator's check for that must fail.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // The holder loses its power after it has unlocked a VM, and before it has locked it again.

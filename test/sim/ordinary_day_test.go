@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 func TestOrdinaryDayNoticesHarm(t *testing.T) {

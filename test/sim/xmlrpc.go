@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // This file is the XML-RPC API of the model's OpenNebula. The hook for hosts, drains, rolls, orderly stops and

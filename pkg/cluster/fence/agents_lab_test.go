@@ -24,8 +24,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/fenceagent"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 // These tests run the agents of the package fence-agents against services on the loopback device.

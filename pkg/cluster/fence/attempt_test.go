@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 const gap = 150 * time.Millisecond

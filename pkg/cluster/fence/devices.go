@@ -13,8 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/fenceagent"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 // Open is OpenPinned for a machine that is not in the cluster document yet. The handle pins the first certificates that

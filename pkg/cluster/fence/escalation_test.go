@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 func TestOrderWithoutEffectGoesToTheNextLevel(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 // BMC contains the functions of a node's BMC that a fence needs. *ipmi.BMC implements it. Each call returns

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 // TestCheckNew: a new node must not bring the BMC of another machine. A fence of the new node would

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 func TestOpenSortsDevicesIntoLevels(t *testing.T) {

@@ -25,7 +25,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence/fencetest"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 // sim is a real ipmi_sim on loopback; its machine's power is a file. The file `stuck` makes it take orders and

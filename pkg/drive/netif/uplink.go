@@ -111,7 +111,7 @@ type link struct {
 
 type links []link
 
-// ownPort matches the ports to keepone's containers, see containerspec.HostLinks.
+// ownPort matches the ports to keepone's containers, see lxcspec.HostLinks.
 var ownPort = regexp.MustCompile(`^k[o123]-`)
 
 // IsContainerPort reports whether a link with this name leads to one of keepone's containers.

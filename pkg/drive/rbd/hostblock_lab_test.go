@@ -21,8 +21,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 )
 
 // clientAt returns a client on another host, which has a loopback address of its own.

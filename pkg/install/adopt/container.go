@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
 )
 

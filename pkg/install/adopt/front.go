@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 )
 
 // Front is what inspect.sh finds on the machine with the old front-end.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 )
 
 // Guest is the location of a VM according to a front-end.

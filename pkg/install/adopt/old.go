@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/drive/ssh"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 var (

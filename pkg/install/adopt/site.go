@@ -8,9 +8,9 @@ import (
 	"os"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/drive/ssh"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 

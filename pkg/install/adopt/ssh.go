@@ -14,9 +14,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/drive/ssh"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 const (

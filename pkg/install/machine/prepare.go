@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/firewall"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
-	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
+	"github.com/keepone-ha/keepone/pkg/driver/watchdog"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )

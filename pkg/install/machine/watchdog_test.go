@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
+	"github.com/keepone-ha/keepone/pkg/driver/watchdog"
 )
 
 // rootWithUnloadedDriver returns the root directory of a machine whose watchdog needs the module iTCO_wdt. Its modprobe

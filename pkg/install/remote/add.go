@@ -15,7 +15,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/program"
-	"github.com/keepone-ha/keepone/pkg/drive/dpkg"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -144,7 +144,7 @@ func canRepeat(err error) bool {
 func (a *adder) install(ctx context.Context, node sshNode) error {
 	if a.deb == "" {
 		done := a.showProgress("packing keepone " + a.here.version + ", as it is installed here")
-		deb, err := dpkg.Repack(ctx, "/", "keepone", a.dir)
+		deb, err := debian.Repack(ctx, "/", "keepone", a.dir)
 		done()
 		if err != nil {
 			return err

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/drive/ssh"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 // secretFiles are files on a node that exist only as long as one ssh session.

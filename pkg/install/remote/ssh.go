@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/drive/ssh"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -47,7 +47,7 @@ func TestOrder(t *testing.T) {
 	}
 	if rec.Epoch != 4 || rec.Run != 2 || rec.Storage.Device != "/dev/loop7" || rec.Storage.Address != "10.0.0.1:0/7" ||
 		rec.Mapper.PID != os.Getpid() || rec.Init.PID != os.Getpid() || rec.HaltSignal != 10 ||
-		!slices.Equal(rec.Network.Links, containerspec.HostLinks("ko-one")) {
+		!slices.Equal(rec.Network.Links, lxcspec.HostLinks("ko-one")) {
 		t.Errorf("record %+v", rec)
 	}
 	unlock, err := release.Lock(t.Context(), s.plan.Run, "one")

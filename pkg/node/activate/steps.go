@@ -7,11 +7,11 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -77,7 +77,7 @@ func (r *run) newRecord(before release.Record) release.Record {
 			Pool: p.Volume.Spec.Pool, Namespace: p.Volume.Spec.Namespace, Image: p.Volume.Spec.Image,
 		},
 		Network: release.Network{
-			Links: containerspec.HostLinks(p.Container.Link), Bridge: p.Container.Network.Bridge, MAC: p.Container.Network.MAC,
+			Links: lxcspec.HostLinks(p.Container.Link), Bridge: p.Container.Network.Bridge, MAC: p.Container.Network.MAC,
 			VLAN: p.Container.Network.VLAN, Addresses: p.Container.Network.Addresses,
 		},
 	}

@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/share"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/share"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 

@@ -7,7 +7,7 @@ import (
 	"embed"
 	"path"
 
-	"github.com/keepone-ha/keepone/internal/base/bootfiles"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 )
 
 //go:embed files
@@ -24,7 +24,7 @@ const units = "/etc/systemd/system/"
 // Boot returns the files with which systemd starts oned and its database first.
 func Boot() []File {
 	var files []File
-	for _, f := range bootfiles.All() {
+	for _, f := range debian.All() {
 		files = append(files, File(f))
 	}
 	return files

@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 )
 
 // ErrNoSocket means that the container was started without the socket's directory.
-var ErrNoSocket = errors.New("this container has no " + containerspec.HostSocketDir + ", because an older version of keepone has started it. Run on a node, when a short outage of the front-end is acceptable: `keepone service restart SERVICE`")
+var ErrNoSocket = errors.New("this container has no " + lxcspec.HostSocketDir + ", because an older version of keepone has started it. Run on a node, when a short outage of the front-end is acceptable: `keepone service restart SERVICE`")
 
 // Ask sends a request to the socket in dir and returns the last line of the response. It passes the progress to
 // say. While keeponed does not respond, it tries again.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // OpenNebula's scheduler may try to migrate a VM after its host has rebooted, and before keepone has seen the VM.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // The old copy keeps running after a storage fence, and keeps writing to a directory of a NAS.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // firstRecoverVanishes is an OpenNebula in which the first one.vm.recover has no visible effect.

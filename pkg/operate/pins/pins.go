@@ -1,5 +1,5 @@
 // Package pins makes all nodes use the same pinned certificates of fence devices. The first certificate that a node
-// commits counts, and only an operator replaces it. pkg/drive/fenceagent checks the certificates.
+// commits counts, and only an operator replaces it. pkg/driver/fenceagent checks the certificates.
 package pins
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/fenceagent"
+	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/systemd"
+	"github.com/keepone-ha/keepone/pkg/driver/systemd"
 )
 
 // maxSkew is the difference of two wall clocks at which logs are still easy to compare. keepone itself

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/base/share"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/share"
 )
 
 // shares checks the shares that a start needs. The zero value is ready for use.

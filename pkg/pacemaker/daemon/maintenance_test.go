@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/driver/crm"
 )
 
 // maintained is a cluster of a, b and c that a leads, and Pacemaker's maintenance-mode.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/corosync"
-	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/driver/corosync"
+	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
@@ -176,7 +176,7 @@ func TestMonitorForgets(t *testing.T) {
 // runs on n1.
 func captured(t *testing.T) crm.Status {
 	t.Helper()
-	text, err := os.ReadFile("../../drive/crm/testdata/well.xml")
+	text, err := os.ReadFile("../../driver/crm/testdata/well.xml")
 	if err != nil {
 		t.Fatal(err)
 	}

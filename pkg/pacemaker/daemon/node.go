@@ -1,6 +1,6 @@
 // Package daemon is the part of keeponed that runs when Pacemaker manages the cluster. It serves the node's
 // resource agents and fence_keepone, tells Pacemaker which services the node may run, and reads the state of
-// Pacemaker and corosync. pkg/drive/crm and pkg/drive/corosync run the programs. All waits use pkg/base/clock, so
+// Pacemaker and corosync. pkg/driver/crm and pkg/driver/corosync run the programs. All waits use pkg/base/clock, so
 // that the simulator can run this package in virtual time.
 package daemon
 

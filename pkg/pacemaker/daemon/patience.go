@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/corosync"
-	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/driver/corosync"
+	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 

@@ -10,10 +10,10 @@ import (
 	"io"
 	"path/filepath"
 
-	"github.com/keepone-ha/keepone/internal/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive/debian"
-	"github.com/keepone-ha/keepone/pkg/drive/lxc"
+	"github.com/keepone-ha/keepone/pkg/driver/apparmor"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )

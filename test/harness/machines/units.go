@@ -3,7 +3,7 @@ package machines
 import (
 	"context"
 
-	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/lab"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
 // Machine is one that is on, with its BMC.

@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
@@ -111,7 +111,7 @@ func hasHostSocket(runDir string, name core.ServiceName) bool {
 		return true
 	}
 	mounts, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", record.Init.PID))
-	return err != nil || strings.Contains(string(mounts), " "+containerspec.HostSocketDir+" ")
+	return err != nil || strings.Contains(string(mounts), " "+lxcspec.HostSocketDir+" ")
 }
 
 // isInContainer reports whether a process belongs to the container of the service.

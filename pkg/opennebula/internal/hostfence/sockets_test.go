@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/containerspec"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
@@ -184,7 +184,7 @@ func TestFailuresOfTheHostSocketAreLogged(t *testing.T) {
 // TestContainerWithoutTheHostSocket: the status asks for a restart only if the running container certainly lacks it.
 func TestContainerWithoutTheHostSocket(t *testing.T) {
 	self := accesstest.Must(release.Self())
-	if mounts := accesstest.Must(os.ReadFile("/proc/self/mountinfo")); strings.Contains(string(mounts), containerspec.HostSocketDir) {
+	if mounts := accesstest.Must(os.ReadFile("/proc/self/mountinfo")); strings.Contains(string(mounts), lxcspec.HostSocketDir) {
 		t.Skip("the test runs in the container of a front-end")
 	}
 	for name, c := range map[string]struct {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
 	"github.com/keepone-ha/keepone/pkg/operate/op"

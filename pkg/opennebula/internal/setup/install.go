@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // Paths in the container. Those of OpenNebula are the same in all packages of OpenNebula 6 and 7.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // checkBridgeLists checks that each datastore on Ceph names hosts that run Ceph's commands. The container has no key for Ceph.

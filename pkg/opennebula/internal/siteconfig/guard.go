@@ -5,7 +5,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // guard passes calls to oned and to the container until one gets no response, and fails all later ones. A check then can't

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // obstacleOf returns the obstacle of a VM on n1 whose disks and system datastore have one driver.

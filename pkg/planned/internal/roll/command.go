@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
-	"github.com/keepone-ha/keepone/pkg/drive/systemd"
+	"github.com/keepone-ha/keepone/pkg/driver/systemd"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )

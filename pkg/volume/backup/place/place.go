@@ -13,7 +13,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/drive/restic"
+	"github.com/keepone-ha/keepone/pkg/driver/restic"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 

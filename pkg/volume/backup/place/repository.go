@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/restic"
+	"github.com/keepone-ha/keepone/pkg/driver/restic"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
