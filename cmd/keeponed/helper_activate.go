@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 
 	"github.com/keepone-ha/keepone/internal/base/sshgate"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"

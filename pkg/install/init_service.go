@@ -14,10 +14,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 

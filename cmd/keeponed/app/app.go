@@ -28,7 +28,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/prober"

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
 )
 
 // restoreEvery is how often the daemon retries to restore the settings of a monitor that did not respond.

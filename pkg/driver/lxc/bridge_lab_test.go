@@ -13,10 +13,10 @@ import (
 	golxc "github.com/lxc/go-lxc"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/drive/ovs/ovstest"
 	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxctest"
+	"github.com/keepone-ha/keepone/pkg/network/ovs/ovstest"
 )
 
 // TestOpenVSwitch: the container starts although Open vSwitch remembers its ports, and has its tag after a reboot too.

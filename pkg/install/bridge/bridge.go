@@ -16,8 +16,8 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/keepone-ha/keepone/pkg/base/program"
-	"github.com/keepone-ha/keepone/pkg/drive/firewall"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
+	"github.com/keepone-ha/keepone/pkg/network/firewall"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
 )
 
 // ErrByHand means that an operator must create the bridge manually.

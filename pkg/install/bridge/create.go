@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 )
 
 // Choose asks for the bridge into the front-end's network. If this machine has none, it offers to

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 )
 
 // NoVLAN is the answer for a container whose port gets the bridge's default.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 )
 
 // surveyOfSite describes a plain bridge, a bridge whose uplink carries the default VLAN and 20, and one with only 20.

@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
 )
 
 // askLinks asks for this node's addresses for heartbeats.

@@ -13,11 +13,11 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 	"github.com/keepone-ha/keepone/pkg/driver/localbmc"
 	"github.com/keepone-ha/keepone/pkg/driver/watchdog"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
 )

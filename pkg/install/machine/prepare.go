@@ -13,10 +13,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/firewall"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/driver/watchdog"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
+	"github.com/keepone-ha/keepone/pkg/network/firewall"
+	"github.com/keepone-ha/keepone/pkg/network/hostnet"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 

@@ -9,13 +9,13 @@ import (
 	"os"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
-// network implements agent.Net with internal/node/segment.
+// network implements agent.Net with pkg/network/segment.
 type network struct {
 	runDir string
 	warn   func(string, error)

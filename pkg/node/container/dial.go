@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 

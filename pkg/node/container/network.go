@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/keepone-ha/keepone/internal/node/segment"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/network/segment"
 )
 
 // LocalNetwork returns the checks of this node's bridges.
@@ -15,7 +15,7 @@ func LocalNetwork() NetworkFunc {
 	return func(ctx context.Context, vlan int) Network { return vlanChecks{ctx, monitor, vlan} }
 }
 
-// vlanChecks implements Network with internal/node/segment, for one round of checks.
+// vlanChecks implements Network with pkg/network/segment, for one round of checks.
 type vlanChecks struct {
 	round   context.Context
 	monitor *segment.Monitor

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/drive/ovs/ovstest"
 	"github.com/keepone-ha/keepone/pkg/base/nstest"
+	"github.com/keepone-ha/keepone/pkg/network/ovs/ovstest"
 )
 
 func TestMain(m *testing.M) {

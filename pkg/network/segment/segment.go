@@ -16,9 +16,9 @@ import (
 	"net/netip"
 	"os"
 
-	"github.com/keepone-ha/keepone/internal/drive/ovs"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
+	"github.com/keepone-ha/keepone/pkg/network/ovs"
 )
 
 // Segment is a bridge of this node, or one VLAN of it.

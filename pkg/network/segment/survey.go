@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/drive/ovs"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
+	"github.com/keepone-ha/keepone/pkg/network/ovs"
 )
 
 // Survey is what an installation needs to know about a segment. Finding it changes nothing.

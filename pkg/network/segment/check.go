@@ -6,9 +6,9 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/drive/ovs"
-	"github.com/keepone-ha/keepone/pkg/drive/firewall"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/network/firewall"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
+	"github.com/keepone-ha/keepone/pkg/network/ovs"
 )
 
 // CheckConfiguration returns an error if a container could not be connected to the segment on this node, or if that can't

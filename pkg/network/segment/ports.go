@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/drive/ovs"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
+	"github.com/keepone-ha/keepone/pkg/network/ovs"
 )
 
 // A probe port is an internal port of Open vSwitch with the same VLAN as the container's port. The bridge's own internal
