@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/pkg/volume/backup/place"
@@ -186,7 +186,7 @@ func readBackups(ctx context.Context, c *console.Console, from core.BackupPlace)
 	}
 	node, _ := c.NodeSettingsOrDefaults()
 	store, err := place.Open(ctx, from, cephcli.Client{
-		Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, monhost.File),
+		Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, cephconf.File),
 	})
 	var lists []backup.List
 	if err == nil {

@@ -12,12 +12,12 @@ import (
 	"io"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive/lun"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/lun"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // requestTimeout is the timeout of a request without one.

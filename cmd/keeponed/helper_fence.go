@@ -10,9 +10,9 @@ import (
 	"io"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 )
 
 // helperStorageFence executes one frontend.FenceJob. The daemon kills it if it hangs.

@@ -12,9 +12,9 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 )
 
 // helperLocks executes one frontend.LocksJob. The daemon kills it if it hangs.

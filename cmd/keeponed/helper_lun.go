@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/keepone-ha/keepone/internal/base/rollback"
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/lun"
+	"github.com/keepone-ha/keepone/pkg/storage/rollback"
 )
 
 // holdLUN takes the LUN, and only then creates a device over it. thin is nil for a plain volume. The devices stay

@@ -15,15 +15,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/imagefs"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // unmountTimeout is how long a mapper that was told to exit waits for its file's last user. The caller has

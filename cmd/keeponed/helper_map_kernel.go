@@ -6,11 +6,11 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/krbd"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/krbd"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 )
 
 // mapKernel maps through the kernel. No process stays, so this function does what the data client

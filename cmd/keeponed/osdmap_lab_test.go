@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph/cephtest"
 )
 
 // The monitors send no map to an OSD that they have marked down, and none to an idle client. Both then go on with the old one.

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // probeTimeout is the timeout for a local program that checks the kernel or the library.
@@ -29,7 +29,7 @@ var (
 func kernelProblem(ctx context.Context, keyring, user string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	keyType, isNew := cephkey.NewType(keyring, user)
+	keyType, isNew := cephconf.NewType(keyring, user)
 	if _, err := os.Stat("/sys/module/rbd"); err != nil {
 		modprobe := []string{"modprobe", "--dry-run", "rbd"}
 		if isNew {
@@ -46,7 +46,7 @@ func kernelProblem(ctx context.Context, keyring, user string) error {
 	if !isNew {
 		return nil
 	}
-	return cephkey.CheckKernel(keyType)
+	return cephconf.CheckKernel(keyType)
 }
 
 // mapperNotice says whether and how this node would map the image of a service. It returns "" if the cluster document
@@ -62,8 +62,8 @@ func mapperNotice(service core.ServiceSpec, problem error) string {
 		return ""
 	}
 	advice := `set mapper = "auto" in [service.volume]`
-	if _, isKey := errors.AsType[*cephkey.UnsupportedError](problem); isKey {
-		advice = cephkey.KernelAdvice
+	if _, isKey := errors.AsType[*cephconf.UnsupportedError](problem); isKey {
+		advice = cephconf.KernelAdvice
 	}
 	return fmt.Sprintf("This node can't run %s with krbd, because %v: %s.", service.Name, problem, advice)
 }
@@ -98,10 +98,10 @@ func reportMemberKey(ctx context.Context, c *console.Console, node config.NodeFi
 // libraryProblem returns an error if this node's Ceph is too old for a key in the keyring. ceph-authtool reads the
 // file with the library's code, and needs no cluster.
 func libraryProblem(ctx context.Context, keyring, user string) error {
-	if _, err := cephkey.TypeInKeyring(keyring, user); err != nil {
+	if _, err := cephconf.TypeInKeyring(keyring, user); err != nil {
 		return nil //nolint:nilerr // no version could use this file, and the first connection says why
 	}
-	cause := cephkey.ExplainLibrary(keyring)
+	cause := cephconf.ExplainLibrary(keyring)
 	if cause == nil {
 		return nil
 	}

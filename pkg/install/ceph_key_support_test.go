@@ -8,13 +8,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 func TestMapperNotice(t *testing.T) {
-	oldKernel := &cephkey.UnsupportedError{Type: cephkey.AES256K, Kernel: "6.8.0"}
+	oldKernel := &cephconf.UnsupportedError{Type: cephconf.AES256K, Kernel: "6.8.0"}
 	for _, c := range []struct {
 		mapper  string
 		problem error
@@ -38,12 +38,12 @@ func TestExplainLibrary(t *testing.T) {
 	if _, err := exec.LookPath("ceph-authtool"); err != nil {
 		t.Skip("ceph-common is not installed")
 	}
-	future := "Aw" + cephkey.Sample(cephkey.AES256K)[2:]
+	future := "Aw" + cephconf.Sample(cephconf.AES256K)[2:]
 	failed := errors.New("exit status 1")
 	for text, isTooNew := range map[string]bool{
-		"[client.admin]\nkey = " + future + "\n":                      true,
-		"[client.admin]\nkey = " + cephkey.Sample(cephkey.AES) + "\n": false,
-		"[client.admin]\nkey = " + future + "\nnonsense\n":            false,
+		"[client.admin]\nkey = " + future + "\n":                        true,
+		"[client.admin]\nkey = " + cephconf.Sample(cephconf.AES) + "\n": false,
+		"[client.admin]\nkey = " + future + "\nnonsense\n":              false,
 	} {
 		client := cephcli.Client{Keyring: filepath.Join(t.TempDir(), "keyring"), User: "admin"}
 		if err := os.WriteFile(client.Keyring, []byte(text), 0o600); err != nil {

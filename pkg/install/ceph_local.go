@@ -5,8 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // managedConfs are the patterns of the places where cephadm and MicroCeph keep a ceph.conf. Neither needs one in
@@ -33,7 +32,7 @@ func findManagedCeph(root string) managedCeph {
 		paths, _ := filepath.Glob(filepath.Join(root, pattern)) // the patterns are valid
 		for _, path := range paths {
 			text, err := os.ReadFile(path)
-			hosts := monhost.Hosts(monhost.Setting(string(text)))
+			hosts := cephconf.Hosts(cephconf.Setting(string(text)))
 			if err != nil || len(hosts) == 0 {
 				continue
 			}
@@ -54,12 +53,12 @@ func fsidOf(conf string) string { return cephValues(conf)["[global] fsid"] }
 // adminKeyringFor returns the cluster's keyring with the key of client.admin if the text of a ceph.conf means that
 // cluster, and otherwise "".
 func (m managedCeph) adminKeyringFor(conf string) string {
-	isSame := m.conf != "" && monhost.Setting(conf) == m.monitors
+	isSame := m.conf != "" && cephconf.Setting(conf) == m.monitors
 	if fsid := fsidOf(conf); fsid != "" {
 		isSame = fsid == m.fsid
 	}
 	if !isSame {
 		return ""
 	}
-	return cephkey.AdminKeyring(m.conf)
+	return cephconf.AdminKeyring(m.conf)
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 func TestFindManagedCeph(t *testing.T) {
@@ -17,7 +17,7 @@ func TestFindManagedCeph(t *testing.T) {
 		snapConf = "[global]\nrun dir = /var/snap/microceph/current/run\nfsid = aaaa\nmon host = 10.0.0.1,10.0.0.2\n\n[client]\n"
 		monitors = "10.0.0.1,10.0.0.2"
 	)
-	admin := "[client.admin]\n\tkey = " + cephkey.Sample(cephkey.AES) + "\n"
+	admin := "[client.admin]\n\tkey = " + cephconf.Sample(cephconf.AES) + "\n"
 	for name, c := range map[string]struct {
 		files           map[string]string
 		monitors, admin string

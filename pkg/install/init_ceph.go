@@ -10,13 +10,12 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/base/monhost"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // cephPlan is what `keepone init` found of Ceph, and what it will do there.
@@ -161,7 +160,7 @@ func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 	admin := filepath.Join(filepath.Dir(f.node.Ceph.Conf), "ceph.client.admin.keyring")
 	text, _ := os.ReadFile(conf) // Ceph's programs report an error
 	use := func() bool {
-		found := cmp.Or(cephkey.AdminKeyring(f.node.Ceph.Conf), findManagedCeph("/").adminKeyringFor(string(text)))
+		found := cmp.Or(cephconf.AdminKeyring(f.node.Ceph.Conf), findManagedCeph("/").adminKeyringFor(string(text)))
 		switch {
 		case found != "":
 			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: found, User: "admin"}, true
@@ -209,11 +208,11 @@ func (f *firstNode) reportMonitors(ctx context.Context) {
 		return
 	}
 	f.c.Notice("Ceph responds. Its monitors are %s.", strings.Join(monitors, ", "))
-	known := monhost.Known{Monitors: monitors}
+	known := cephconf.Known{Monitors: monitors}
 	if f.ceph.conf != "" { // keepone writes it
-		f.ceph.conf = newCephConf(known.Complete(ctx, monhost.Setting(f.ceph.conf)))
+		f.ceph.conf = newCephConf(known.Complete(ctx, cephconf.Setting(f.ceph.conf)))
 	} else if text, err := os.ReadFile(f.node.Ceph.Conf); err == nil {
-		if problem := known.Problem(ctx, monhost.Setting(string(text)), f.node.Ceph.Conf); problem != "" {
+		if problem := known.Problem(ctx, cephconf.Setting(string(text)), f.node.Ceph.Conf); problem != "" {
 			f.c.Notice("%s.", problem)
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 
 // ownPool is the pool that init proposes. It never proposes another one, because every hypervisor has the key of the VMs'

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 
 // besideACloud returns an unattended init whose Ceph has the pools of a cloud.

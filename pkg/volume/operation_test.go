@@ -14,7 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -23,10 +22,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // withVolume is a led cluster whose holders need 8 s to stop the service and 2 s to start it. Its image
-// has an order to roll back, with the rules of pkg/drive/rbd.
+// has an order to roll back, with the rules of pkg/storage/rbd.
 type withVolume struct {
 	faults []string // of the software in the container
 	*requeststest.Led

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // period is how often a snapshot is taken. Its name is the prefix of the snapshots' names.

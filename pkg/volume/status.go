@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
-	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/lun"
 )
 
 // OwnUse has the volumes that are mounted on a node, in its op.Own.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
-	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
+	"github.com/keepone-ha/keepone/pkg/storage/lun"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	cephsetup "github.com/keepone-ha/keepone/pkg/base/ceph"
+	cephsetup "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // CephTiming is how soon a Ceph that runs on the nodes notices that one of them is lost.

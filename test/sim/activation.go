@@ -6,15 +6,15 @@ import (
 	"math"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/rollback"
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/rollback"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // activation is the helper process of one start. It runs the real steps on models. It implements

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover/takeovertest"
 )
 
 const (
@@ -54,8 +54,8 @@ type image struct {
 	ids    uint64  // of snapshots
 	past   past
 
-	target *fakelun.Target    // of a LUN, from its first use on
-	users  map[*node]*process // that have the lock of their node for the LUN
+	target *takeovertest.Target // of a LUN, from its first use on
+	users  map[*node]*process   // that have the lock of their node for the LUN
 }
 
 type watcher struct {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -19,6 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // The tests of this file do wrong what keepone does right. The simulator's check for that must fail.

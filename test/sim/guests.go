@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
@@ -21,6 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // Kinds of events about VMs.

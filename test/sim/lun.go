@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/rollback"
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/rollback"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover/takeovertest"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -41,7 +41,7 @@ func (img *image) onLUN(p *process, s *span, n *node, do func(context.Context, t
 // withLock takes the node's lock for the LUN, and calls do with the paths that work then.
 func (img *image) withLock(p *process, s *span, n *node, do func(context.Context, takeover.LUN) error) error {
 	if img.target == nil {
-		img.target, img.users = fakelun.New(&img.epoch), map[*node]*process{}
+		img.target, img.users = takeovertest.New(&img.epoch), map[*node]*process{}
 		img.target.NoAbort = p.w.shape.NoAbort
 	}
 	for img.users[n] != nil && !img.users[n].gone {
@@ -65,7 +65,7 @@ func (img *image) withLock(p *process, s *span, n *node, do func(context.Context
 		}
 		return nil
 	}
-	unit := fakelun.Unit{Target: img.target, Node: string(n.name), Paths: paths, Before: before}
+	unit := takeovertest.Unit{Target: img.target, Node: string(n.name), Paths: paths, Before: before}
 	return do(p.ctx(s), takeover.LUN{Node: string(n.name), Unit: unit})
 }
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // Each node has two paths to a LUN, and at most one of them is down. A key is registered for each path.

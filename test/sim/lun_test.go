@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/takeover"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // A slow registration of an old key must finish before the next start on that node registers a new one.

@@ -10,8 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	realceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
@@ -19,6 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	realceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // plant has what rolls and orderly stops act on.

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/rollback"
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/rollback"
 )
 
 // content is what an image has, apart from its metadata.

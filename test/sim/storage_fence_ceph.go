@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // In these tests the front-end runs on n2, n1 leads, and vm4 and vm5 run on n3.

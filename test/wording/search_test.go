@@ -20,7 +20,7 @@ var readOtherText = map[string]string{
 
 	"cmd/keepone-notify/mail.go":        "errors of the mail library and of SMTP servers",
 	"fencing/fence_keepone/corosync.go": "the output of corosync-cmapctl",
-	"pkg/base/keyring/keyring.go":       "Ceph's keyrings",
+	"pkg/storage/cephconf/keyring.go":       "Ceph's keyrings",
 	"pkg/cluster/config/setting.go":     "the reference of a setting, whose first sentence becomes a comment",
 	"pkg/cluster/config/toml.go":        "errors of the TOML library",
 	"pkg/cluster/pki/invitation.go":     "a command line that an operator has pasted",

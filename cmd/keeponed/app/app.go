@@ -14,11 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
-	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
-	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/leader"
@@ -27,7 +24,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
 	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
@@ -38,6 +34,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/status"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
+	"github.com/keepone-ha/keepone/pkg/storage/cephmon"
+	"github.com/keepone-ha/keepone/pkg/storage/cephnotify"
 )
 
 // defaultElection is the election timeout of a new node until it has the cluster document.
@@ -162,7 +162,7 @@ func New(o Options) (*App, error) {
 
 // ceph returns the settings for helpers. They follow a rotation of the key.
 func (a *App) ceph() storage.Ceph {
-	return storage.Ceph{Conf: a.file.Ceph.Conf, Monitors: filepath.Join(a.file.DataDir, monhost.File)}.Following(a.cephUser)
+	return storage.Ceph{Conf: a.file.Ceph.Conf, Monitors: filepath.Join(a.file.DataDir, cephconf.File)}.Following(a.cephUser)
 }
 
 // preparedStarter passes each plan to the features before it starts the activation.

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
-	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
 	"github.com/keepone-ha/keepone/pkg/network/netif"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephmon"
+	"github.com/keepone-ha/keepone/pkg/storage/cephnotify"
 )
 
 // restoreEvery is how often the daemon retries to restore the settings of a monitor that did not respond.

@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // BMC contains the functions of a node's BMC that a fence needs. *ipmi.BMC implements it. Each call returns

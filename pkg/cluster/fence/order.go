@@ -3,8 +3,8 @@ package fence
 import (
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // Targets returns the grants that a committed order must cut off, with the storage order for each

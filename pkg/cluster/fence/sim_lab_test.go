@@ -18,7 +18,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/nstest"
@@ -26,6 +25,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/fence/fencetest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // sim is a real ipmi_sim on loopback; its machine's power is a file. The file `stuck` makes it take orders and

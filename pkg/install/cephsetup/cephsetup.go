@@ -1,6 +1,6 @@
 // Package cephsetup writes the shell script that creates keepone's pool and Ceph user, and on request
 // tunes Ceph. It also checks a Ceph cluster against that, and rotates the user's key.
-// pkg/base/ceph decides the caps and the settings.
+// pkg/storage/ceph decides the caps and the settings.
 package cephsetup
 
 import (
@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 
 // Options say for which pools the script is written.

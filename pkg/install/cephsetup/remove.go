@@ -9,14 +9,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/takeover"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // ownEntryLasts tells keepone's entries of the blocklist, which last for years, from those of Ceph, which last for hours.
@@ -57,7 +57,7 @@ func PrintRemoval(ctx context.Context, c *console.Console, state *core.State, is
 	if err != nil {
 		return err
 	}
-	client := cephcli.Client{Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, monhost.File)}
+	client := cephcli.Client{Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, cephconf.File)}
 	if r.blocklist, err = client.Blocklist(ctx); err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // I6: a client of a machine that may be frozen stays on the blocklist.

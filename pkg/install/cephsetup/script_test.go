@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // TestGolden compares the scripts with the files in testdata. GOLDEN=write writes these again.

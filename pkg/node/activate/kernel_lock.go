@@ -1,10 +1,10 @@
 package activate
 
 import (
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // TrackKernelLock calls mapImage, which maps the plan's image with the kernel's client, and returns its

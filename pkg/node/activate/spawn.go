@@ -17,10 +17,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive/lun"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/krbd"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage/krbd"
+	"github.com/keepone-ha/keepone/pkg/storage/lun"
 )
 
 // endGrace is how long a mapper may take to exit after it reported its failure.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/base/sshgate"
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // duty is what State requires of this node for one service.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // Control runs `helper blocklist` as one process, which is restarted when it exits or does not respond in time, and

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 func TestJobsGetTheCurrentCephUser(t *testing.T) {

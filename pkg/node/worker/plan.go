@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // Takeover lists what the new holder cuts off before it takes the lock. A grant is committed only

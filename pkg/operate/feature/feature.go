@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net/netip"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -24,6 +23,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // Daemon is keeponed before it listens. A feature may call its functions only from requests and loops.

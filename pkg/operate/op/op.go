@@ -5,9 +5,9 @@ package op
 import (
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // The methods. Those that change the cluster need root.

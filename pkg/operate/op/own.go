@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // Own is what a node reports about itself for a status. No decision depends on it. Older versions

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/internal/base/takeover"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
 // imageProblem returns why no node of the cluster can start a service on an RBD image, or "" if one can.

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // modulesTimeout is the timeout for loading the kernel's modules. It is separate from Ceph's timeouts, so that a node
@@ -32,7 +32,7 @@ type Mapper struct {
 type kernelClient struct {
 	host      Host
 	user      func() (name, keyring string) // nil: the key is not checked
-	checkType func(cephkey.Type) error
+	checkType func(cephconf.Type) error
 
 	balancesReads atomic.Bool // according to the last check of Ceph
 
@@ -46,13 +46,13 @@ var errReadBalancer = errors.New("the kernel does not support the pg-upmap-prima
 // kernelCheck is a result of kernelClient.check.
 type kernelCheck struct {
 	at      time.Time // zero: not checked yet
-	keyType cephkey.Type
+	keyType cephconf.Type
 	err     error
 }
 
 // isCurrent reports whether the result can be used instead of a new check. isNeeded is true if the node has no other
 // client to fall back on.
-func (c kernelCheck) isCurrent(keyType cephkey.Type, age time.Duration, isNeeded bool) bool {
+func (c kernelCheck) isCurrent(keyType cephconf.Type, age time.Duration, isNeeded bool) bool {
 	switch {
 	case c.at.IsZero() || c.keyType != keyType:
 		return false
@@ -65,7 +65,7 @@ func (c kernelCheck) isCurrent(keyType cephkey.Type, age time.Duration, isNeeded
 }
 
 func isUnsupported(err error) bool {
-	_, is := errors.AsType[*cephkey.UnsupportedError](err)
+	_, is := errors.AsType[*cephconf.UnsupportedError](err)
 	return is
 }
 
@@ -95,12 +95,12 @@ func (k *kernelClient) check(ctx context.Context, isNeeded bool) error {
 	return err
 }
 
-func (k *kernelClient) keyType() (t cephkey.Type, isNew bool) {
+func (k *kernelClient) keyType() (t cephconf.Type, isNew bool) {
 	if k.user == nil {
 		return 0, false
 	}
 	name, keyring := k.user()
-	return cephkey.NewType(keyring, name)
+	return cephconf.NewType(keyring, name)
 }
 
 // forget makes the next check query the kernel again.
@@ -155,7 +155,7 @@ func withMapperAdvice(err error) error {
 	case err == nil:
 		return nil
 	case isUnsupported(err):
-		return fmt.Errorf("krbd would fail, because %w: %s", err, cephkey.KernelAdvice)
+		return fmt.Errorf("krbd would fail, because %w: %s", err, cephconf.KernelAdvice)
 	}
 	return fmt.Errorf(`%w; with mapper = "auto" in [service.volume] this node would use librbd`, err)
 }

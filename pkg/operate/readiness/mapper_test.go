@@ -10,12 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // keyedNode is a node with a keyring, and with a kernel that supports only keys of the type aes unless it is new.
@@ -59,25 +59,25 @@ func (c recordingConnection) Do(ctx context.Context, r worker.Request) (worker.R
 	return c.Connection.Do(ctx, r)
 }
 
-func newKeyedNode(t *testing.T, key cephkey.Type) *keyedNode {
+func newKeyedNode(t *testing.T, key cephconf.Type) *keyedNode {
 	t.Helper()
 	n := &keyedNode{keyring: filepath.Join(t.TempDir(), "keyring"), ceph: &fakeCeph{image: storage.Image{Size: 1, By: "10.0.0.1:0/7"}}}
 	n.storage = NewStorage(NewCeph(func() Connection { return recordingConnection{n.ceph.connect(), n} }), ourLinks, n)
 	n.storage.FollowKey(func() (name, keyring string) { return "ha", n.keyring })
-	n.storage.kernel.checkType = func(t cephkey.Type) error {
+	n.storage.kernel.checkType = func(t cephconf.Type) error {
 		n.keyTests++
 		if n.isNewKernel {
 			return nil
 		}
-		return &cephkey.UnsupportedError{Type: t, Kernel: "6.1.0"}
+		return &cephconf.UnsupportedError{Type: t, Kernel: "6.1.0"}
 	}
 	n.setKey(t, key)
 	return n
 }
 
-func (n *keyedNode) setKey(t *testing.T, key cephkey.Type) {
+func (n *keyedNode) setKey(t *testing.T, key cephconf.Type) {
 	t.Helper()
-	if err := os.WriteFile(n.keyring, []byte("[client.ha]\n\tkey = "+cephkey.Sample(key)+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(n.keyring, []byte("[client.ha]\n\tkey = "+cephconf.Sample(key)+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -99,21 +99,21 @@ func TestMapperOfNode(t *testing.T) {
 	noModule := errors.New("no module rbd")
 	for name, c := range map[string]struct {
 		mapper    string
-		key       cephkey.Type
+		key       cephconf.Type
 		newKernel bool
 		modules   error
 		uses      string
 		reason    string // why the node is no candidate
 	}{
-		"krbd, old key":             {"krbd", cephkey.AES, false, nil, "krbd", ""},
-		"krbd, new key":             {"krbd", cephkey.AES256K, false, nil, "krbd", `Linux 6.1.0 can't use a Ceph key of type aes256k: set mapper = "auto"`},
-		"krbd, new key, new kernel": {"krbd", cephkey.AES256K, true, nil, "krbd", ""},
-		"krbd, no module":           {"krbd", cephkey.AES, false, noModule, "krbd", `no module rbd; with mapper = "auto"`},
-		"auto, old key":             {"auto", cephkey.AES, false, nil, "krbd", ""},
-		"auto, new key":             {"auto", cephkey.AES256K, false, nil, "librbd", ""},
-		"auto, new key, new kernel": {"auto", cephkey.AES256K, true, nil, "krbd", ""},
-		"auto, no module":           {"auto", cephkey.AES, true, noModule, "librbd", ""},
-		"librbd, new key":           {"librbd", cephkey.AES256K, false, noModule, "librbd", ""},
+		"krbd, old key":             {"krbd", cephconf.AES, false, nil, "krbd", ""},
+		"krbd, new key":             {"krbd", cephconf.AES256K, false, nil, "krbd", `Linux 6.1.0 can't use a Ceph key of type aes256k: set mapper = "auto"`},
+		"krbd, new key, new kernel": {"krbd", cephconf.AES256K, true, nil, "krbd", ""},
+		"krbd, no module":           {"krbd", cephconf.AES, false, noModule, "krbd", `no module rbd; with mapper = "auto"`},
+		"auto, old key":             {"auto", cephconf.AES, false, nil, "krbd", ""},
+		"auto, new key":             {"auto", cephconf.AES256K, false, nil, "librbd", ""},
+		"auto, new key, new kernel": {"auto", cephconf.AES256K, true, nil, "krbd", ""},
+		"auto, no module":           {"auto", cephconf.AES, true, noModule, "librbd", ""},
+		"librbd, new key":           {"librbd", cephconf.AES256K, false, noModule, "librbd", ""},
 	} {
 		n := newKeyedNode(t, c.key)
 		n.isNewKernel, n.modules = c.newKernel, c.modules
@@ -130,11 +130,11 @@ func TestMapperOfNode(t *testing.T) {
 
 // TestChangedKeyring: the next round notices a key that the kernel or the library can't use.
 func TestChangedKeyring(t *testing.T) {
-	n := newKeyedNode(t, cephkey.AES)
+	n := newKeyedNode(t, cephconf.AES)
 	if ready := n.round(t.Context(), "krbd"); !ready.OK {
 		t.Fatalf("with the old key: %+v", ready)
 	}
-	n.setKey(t, cephkey.AES256K)
+	n.setKey(t, cephconf.AES256K)
 	if mapper := n.storage.Mapper(t.Context(), core.VolumeSpec{Mapper: "auto"}); mapper.Name != "librbd" {
 		t.Errorf("a start before the next round uses %+v", mapper)
 	}
@@ -143,7 +143,7 @@ func TestChangedKeyring(t *testing.T) {
 	if ready.MayCutOff() || !strings.Contains(ready.Reason, "the library is too old") || !strings.Contains(ready.Reason, "Linux 6.1.0 can't use") {
 		t.Errorf("with the new key: %+v", ready)
 	}
-	n.setKey(t, cephkey.AES)
+	n.setKey(t, cephconf.AES)
 	n.ceph.caps = worker.Response{}
 	if ready := n.round(t.Context(), "krbd"); !ready.OK {
 		t.Errorf("with the old key again: %+v", ready)
@@ -153,7 +153,7 @@ func TestChangedKeyring(t *testing.T) {
 // TestKernelIsCheckedAgain: a refusal is not repeated in each round, and does not last forever.
 func TestKernelIsCheckedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newKeyedNode(t, cephkey.AES256K)
+		n := newKeyedNode(t, cephconf.AES256K)
 		n.round(t.Context(), "krbd")
 		n.isNewKernel = true // an operator has loaded a newer module
 		if ready := n.round(t.Context(), "krbd"); ready.OK || n.keyTests != 1 {
@@ -169,7 +169,7 @@ func TestKernelIsCheckedAgain(t *testing.T) {
 // TestFallbackIsChecked: Ceph's settings are checked again for the client that the node would use (I8).
 func TestFallbackIsChecked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newKeyedNode(t, cephkey.AES)
+		n := newKeyedNode(t, cephconf.AES)
 		n.modules = errors.New("no module rbd")
 		n.ceph.image.Snapshots = ceph.MappableSnapshots + 1
 		n.round(t.Context(), "auto")
@@ -188,7 +188,7 @@ func TestFallbackIsChecked(t *testing.T) {
 // TestSlowModprobe: the node can still cut off a holder, and the timeout is not taken for the kernel's response.
 func TestSlowModprobe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newKeyedNode(t, cephkey.AES)
+		n := newKeyedNode(t, cephconf.AES)
 		n.modprobeHangs = true
 		if ready := n.round(t.Context(), "krbd"); ready.OK || !ready.CanCutOff {
 			t.Errorf("%+v", ready)
@@ -201,12 +201,12 @@ func TestSlowModprobe(t *testing.T) {
 }
 
 func TestNeitherMapperWorks(t *testing.T) {
-	n := newKeyedNode(t, cephkey.AES)
+	n := newKeyedNode(t, cephconf.AES)
 	n.fuse = errors.New("no /dev/fuse")
 	if ready := n.round(t.Context(), "auto"); !ready.OK {
 		t.Errorf("krbd needs no FUSE: %+v", ready)
 	}
-	n.setKey(t, cephkey.AES256K)
+	n.setKey(t, cephconf.AES256K)
 	if ready := n.round(t.Context(), "auto"); ready.OK || !strings.Contains(ready.Reason, "no /dev/fuse") {
 		t.Errorf("with the new key: %+v", ready)
 	}
@@ -214,7 +214,7 @@ func TestNeitherMapperWorks(t *testing.T) {
 
 func TestDoctorShowsMappers(t *testing.T) {
 	state := stateWithMapper("auto")
-	old, recent := newKeyedNode(t, cephkey.AES256K), newKeyedNode(t, cephkey.AES256K)
+	old, recent := newKeyedNode(t, cephconf.AES256K), newKeyedNode(t, cephconf.AES256K)
 	recent.isNewKernel = true
 	e := examination{state: state, found: map[core.NodeName]Findings{
 		"n1": {Mappers: old.storage.chosenMappers(t.Context(), state)},
@@ -237,7 +237,7 @@ func TestDoctorShowsMappers(t *testing.T) {
 }
 
 func TestReadBalancerRulesOutTheKernel(t *testing.T) {
-	n := newKeyedNode(t, cephkey.AES)
+	n := newKeyedNode(t, cephconf.AES)
 	n.ceph.caps.Checked = &storage.Checked{BalancesReads: true}
 	if ready := n.round(t.Context(), "krbd"); ready.OK || !strings.Contains(ready.Reason, "pg-upmap-primary") {
 		t.Errorf("krbd: %+v", ready)

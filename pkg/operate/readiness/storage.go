@@ -9,12 +9,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 const (
@@ -67,7 +67,7 @@ type successfulCheck struct {
 // NewStorage returns a Storage that has no results until Watch runs.
 func NewStorage(ceph *Ceph, links []netip.Addr, host Host) *Storage {
 	return &Storage{
-		ceph: ceph, links: links, host: host, kernel: &kernelClient{host: host, checkType: cephkey.CheckKernel},
+		ceph: ceph, links: links, host: host, kernel: &kernelClient{host: host, checkType: cephconf.CheckKernel},
 		ready: map[core.ServiceName]core.Ready{}, checked: map[core.ServiceName]successfulCheck{},
 		missing: map[core.ServiceName]bool{},
 	}

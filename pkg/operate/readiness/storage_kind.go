@@ -1,8 +1,8 @@
 package readiness
 
 import (
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // storageKind contains what the checks do differently for an RBD image and for a LUN.

@@ -12,12 +12,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 func TestMain(m *testing.M) {

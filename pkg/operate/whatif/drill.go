@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // DrillPause is the minimum time between two drills if the second one interrupts a service.

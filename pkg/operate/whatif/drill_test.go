@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // TestPlanDrill: a drill starts only on a healthy and idle cluster, and takes down the intended

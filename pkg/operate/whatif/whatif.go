@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // Loss describes the node or standalone host that is lost. The machine loses power and stops sending heartbeats.

@@ -16,17 +16,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
-	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/krbd"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
+	"github.com/keepone-ha/keepone/pkg/storage/dmcache"
+	"github.com/keepone-ha/keepone/pkg/storage/imagefs"
+	"github.com/keepone-ha/keepone/pkg/storage/krbd"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 

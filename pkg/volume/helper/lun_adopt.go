@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/storage/lun"
 )
 
 // fillUntil keeps the volume of an adoption mounted until the caller closes in. The volume stays incomplete, so that no

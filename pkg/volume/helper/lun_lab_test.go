@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
+	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 

@@ -13,13 +13,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
+	"github.com/keepone-ha/keepone/pkg/storage/imagefs"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
 )
 

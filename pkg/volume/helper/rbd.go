@@ -8,9 +8,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 

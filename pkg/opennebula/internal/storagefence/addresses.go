@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // A Ceph client takes the address from which it has reached its first monitor, and the OSDs compare that one with the

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 var onN2 = []core.NodeName{"n2"}

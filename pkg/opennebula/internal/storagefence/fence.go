@@ -10,10 +10,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // Witness checks for signs of life. A method returns no obstacle only if it has completed its check and

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 var firstVM = VM{ID: 1, Images: []string{"one/a"}, CanMove: true}

@@ -18,8 +18,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph/cephtest"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 

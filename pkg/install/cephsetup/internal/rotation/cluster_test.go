@@ -13,22 +13,21 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 var errInterrupted = errors.New("interrupted by the test")
@@ -56,7 +55,7 @@ type testCluster struct {
 func newTestCluster(t *testing.T) *testCluster {
 	c := &testCluster{
 		t: t, OneMember: &requeststest.OneMember{}, nodes: map[core.NodeName]*node{}, beforeEffect: func() error { return nil },
-		users: map[string]string{"keepone": cephkey.Sample(cephkey.AES)}, noMarking: map[string]bool{}, noBlock: map[string]bool{},
+		users: map[string]string{"keepone": cephconf.Sample(cephconf.AES)}, noMarking: map[string]bool{}, noBlock: map[string]bool{},
 	}
 	c.Has = core.State{Cluster: "test", Level: core.LevelHostSettings, Nodes: map[core.NodeName]core.Node{}}
 	c.Has.Spec.Services = []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one", Mapper: core.MapperKernel}}}
@@ -91,9 +90,9 @@ func (c *testCluster) startDaemon(name core.NodeName, nodeFile string) {
 	c.nodes[name] = &node{
 		name: name, nodeFile: file.Path, runDir: file.RunDir, saved: file.Ceph.User, user: storage.NewCephUser(file.Ceph.User, file.Ceph.Keyring),
 		cluster: c, unseal: c.Unseal, log: slog.New(slog.DiscardHandler),
-		checks: keyChecks{library: c.connect, kernel: func(_ context.Context, keyType cephkey.Type) error {
-			if name == c.oldKernel && keyType != cephkey.AES {
-				return &cephkey.UnsupportedError{Type: keyType, Kernel: "6.1"}
+		checks: keyChecks{library: c.connect, kernel: func(_ context.Context, keyType cephconf.Type) error {
+			if name == c.oldKernel && keyType != cephconf.AES {
+				return &cephconf.UnsupportedError{Type: keyType, Kernel: "6.1"}
 			}
 			return nil
 		}},
@@ -224,7 +223,7 @@ func (*testCluster) Unseal(sealed string) (text string, err error) {
 func (c *testCluster) connect(_ context.Context, user, path string, r worker.Request) (worker.Response, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key, err := keyring.Key(path, user)
+	key, err := cephconf.Key(path, user)
 	switch {
 	case err != nil:
 		return worker.Response{}, err
@@ -247,9 +246,9 @@ func (c *testCluster) CopyUser(_ context.Context, from, to, keyType string) (str
 			return cephcli.ErrNoUser
 		case c.users[to] != "":
 		case keyType == "aes256k":
-			c.users[to] = cephkey.Sample(cephkey.AES256K)
+			c.users[to] = cephconf.Sample(cephconf.AES256K)
 		default:
-			c.users[to] = cephkey.Sample(cephkey.AES)
+			c.users[to] = cephconf.Sample(cephconf.AES)
 		}
 		return nil
 	})

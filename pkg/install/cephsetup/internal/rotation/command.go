@@ -9,14 +9,12 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/pkg/base/keyring"
-	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // Options are the options of `keepone ceph rotate-key`.
@@ -45,7 +43,7 @@ type command struct {
 	// isRejected reports whether Ceph rejects the key in a keyring.
 	isRejected func(ctx context.Context, user, keyring string) (bool, error)
 	// currentType is the type of this node's key, or 0 if it is unknown.
-	currentType cephkey.Type
+	currentType cephconf.Type
 }
 
 // Run starts a rotation, or continues the one in progress as far as possible.
@@ -58,13 +56,13 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 		return err
 	}
 	client := func(user, keyring string) cephcli.Client {
-		return cephcli.Client{Conf: node.Ceph.Conf, Keyring: keyring, User: user, MonitorsFile: filepath.Join(node.DataDir, monhost.File)}
+		return cephcli.Client{Conf: node.Ceph.Conf, Keyring: keyring, User: user, MonitorsFile: filepath.Join(node.DataDir, cephconf.File)}
 	}
 	cmd := command{Options: o, c: c, isRejected: func(ctx context.Context, user, keyring string) (bool, error) {
 		return client(user, keyring).IsRejected(ctx)
 	}}
-	cmd.currentType, _ = cephkey.TypeInKeyring(node.Ceph.Keyring, node.Ceph.User) // a damaged key may be why it is rotated
-	adminKeyring := cmp.Or(o.AdminKeyring, cephkey.AdminKeyring(node.Ceph.Conf))
+	cmd.currentType, _ = cephconf.TypeInKeyring(node.Ceph.Keyring, node.Ceph.User) // a damaged key may be why it is rotated
+	adminKeyring := cmp.Or(o.AdminKeyring, cephconf.AdminKeyring(node.Ceph.Conf))
 	if _, err := os.Stat(adminKeyring); err == nil {
 		cmd.admin = client("admin", adminKeyring)
 	} else if o.AdminKeyring != "" {
@@ -80,7 +78,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 func (o Options) check() error {
 	isToContinue := o.KeyType != "" || o.NewKeyring != "" || o.KeepOldUser
 	switch {
-	case o.KeyType != "" && o.KeyType != cephkey.AES.String() && o.KeyType != cephkey.AES256K.String():
+	case o.KeyType != "" && o.KeyType != cephconf.AES.String() && o.KeyType != cephconf.AES256K.String():
 		return fmt.Errorf("--key-type is %q: it must be aes or aes256k", o.KeyType)
 	case o.Cancel && isToContinue:
 		return errors.New("--cancel can't be combined with --key-type, --new-keyring or --keep-old-user")
@@ -142,8 +140,8 @@ func (cmd *command) begin(ctx context.Context, last Rotation) (Rotation, error) 
 // typeOption returns the value of Ceph's option --key-type, or "" to omit the option.
 func (cmd *command) typeOption(ctx context.Context) (string, error) {
 	wanted := cmd.KeyType
-	if wanted == "" && cmd.currentType == cephkey.AES256K { // Ceph may prefer the weaker type
-		wanted = cephkey.AES256K.String()
+	if wanted == "" && cmd.currentType == cephconf.AES256K { // Ceph may prefer the weaker type
+		wanted = cephconf.AES256K.String()
 	}
 	if cmd.admin == nil {
 		return wanted, nil
@@ -154,7 +152,7 @@ func (cmd *command) typeOption(ctx context.Context) (string, error) {
 		return "", err
 	case hasTypes:
 		return wanted, nil
-	case wanted == cephkey.AES256K.String():
+	case wanted == cephconf.AES256K.String():
 		return "", fmt.Errorf("%w: this Ceph has no keys of the type aes256k: upgrade it to 19.2.6, 20.2.4 or later", console.ErrRefused)
 	}
 	return "", nil
@@ -165,7 +163,7 @@ func (cmd *command) switchNodes(ctx context.Context, r Rotation) (Rotation, erro
 	if err != nil {
 		return r, err
 	}
-	keyType, err := cephkey.TypeOf(key)
+	keyType, err := cephconf.TypeOf(key)
 	if err != nil {
 		return r, fmt.Errorf("read the key of client.%s: %w", r.To, err)
 	}
@@ -180,10 +178,10 @@ func (cmd *command) switchNodes(ctx context.Context, r Rotation) (Rotation, erro
 // newKey returns the key of the new user, which it creates if it has the admin key.
 func (cmd *command) newKey(ctx context.Context, r Rotation) (string, error) {
 	if cmd.NewKeyring != "" {
-		if err := keyring.Check("", cmd.NewKeyring, r.To); err != nil {
+		if err := cephconf.Check("", cmd.NewKeyring, r.To); err != nil {
 			return "", fmt.Errorf("%w: %w", console.ErrRefused, err)
 		}
-		key, err := keyring.Key(cmd.NewKeyring, r.To)
+		key, err := cephconf.Key(cmd.NewKeyring, r.To)
 		if err != nil {
 			return "", fmt.Errorf("%w: %w", console.ErrRefused, err)
 		}

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/storage"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
+	"github.com/keepone-ha/keepone/pkg/storage/dmcache"
 )
 
 // requestTimeout is the timeout of one request to Ceph in a test, including the connection.
@@ -26,7 +26,7 @@ type keyChecks struct {
 	// library sends one request to Ceph on a new connection as the user.
 	library func(ctx context.Context, user, keyring string, r worker.Request) (worker.Response, error)
 	// kernel returns an error if the kernel can't map a volume with a key of the type.
-	kernel func(context.Context, cephkey.Type) error
+	kernel func(context.Context, cephconf.Type) error
 }
 
 func realChecks(helpers worker.Helpers, settings storage.Ceph) keyChecks {
@@ -42,11 +42,11 @@ func realChecks(helpers worker.Helpers, settings storage.Ceph) keyChecks {
 			r.Limit = requestTimeout
 			return control.Do(ctx, r)
 		},
-		kernel: func(ctx context.Context, keyType cephkey.Type) error {
+		kernel: func(ctx context.Context, keyType cephconf.Type) error {
 			if err := dmcache.CheckKernel(ctx, nil); err != nil { // it loads the modules
 				return err
 			}
-			return cephkey.CheckKernel(keyType)
+			return cephconf.CheckKernel(keyType)
 		},
 	}
 }
@@ -78,7 +78,7 @@ func (n *node) test(ctx context.Context, state *core.State, user, key string) er
 // testKernel checks the key's type if a service would be mapped by the kernel here. With the mapper "auto", the node
 // falls back to the library.
 func (n *node) testKernel(ctx context.Context, state *core.State, key string) error {
-	keyType, err := cephkey.TypeOf(key)
+	keyType, err := cephconf.TypeOf(key)
 	if err != nil {
 		return err
 	}

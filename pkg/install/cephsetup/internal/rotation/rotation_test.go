@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 func TestOldUserStaysUntilTheSwitchover(t *testing.T) {
@@ -109,7 +109,7 @@ func TestKernelThatLacksTheKeyTypeRefuses(t *testing.T) {
 func TestRotationKeepsTheStrongerKeyType(t *testing.T) {
 	c := newTestCluster(t)
 	cmd := c.command(Options{})
-	cmd.currentType = cephkey.AES256K
+	cmd.currentType = cephconf.AES256K
 	c.expect(cmd.run(t.Context()), console.ExitUnknown, "of the type aes256k")
 }
 

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/base/cephkey"
-	"github.com/keepone-ha/keepone/internal/base/storage"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -16,6 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // The requests of the command. Each takes a step, responds with a result, and may be repeated.
@@ -155,7 +155,7 @@ func (s *server) switchNodes(ctx context.Context, c requests.Caller, in step, se
 	if err := checkCluster(&state); err != nil {
 		return result{}, err
 	}
-	if _, err := cephkey.TypeOf(in.Key); err != nil {
+	if _, err := cephconf.TypeOf(in.Key); err != nil {
 		return result{}, api.Refuse("the key of client.%s: %v", in.To, err)
 	}
 	sealed, err := s.Keys.Seal(in.Key)
