@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/drill"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 func drillCommand(c *console.Console) *cobra.Command {

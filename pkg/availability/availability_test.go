@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -58,7 +58,7 @@ func TestAvailability(t *testing.T) {
 		},
 	} {
 		state := core.State{History: eventsOf(c.steps...)}
-		a := ledgerOf(&state, event.DecodeAll(state.History), "front").availability(diagnosis.Service{}, reporttest.StartTime.Add(1000*s))
+		a := ledgerOf(&state, history.DecodeAll(state.History), "front").availability(diagnosis.Service{}, reporttest.StartTime.Add(1000*s))
 		if got := (result{a.Outages, a.Down, a.Planned}); got != c.want || a.Percent != 100-c.want.down/10 {
 			t.Errorf("%s: %+v, want %+v", name, a, c.want)
 		}
@@ -103,7 +103,7 @@ func TestOutagesOutlastTheHistory(t *testing.T) {
 		s.History, s.NextID = append(s.History[max(0, len(s.History)-500):], e), e.ID
 		apply(t, &s, v, e.Wall)
 	}
-	l := ledgerOf(&s, event.DecodeAll(s.History), "front")
+	l := ledgerOf(&s, history.DecodeAll(s.History), "front")
 	a := l.availability(diagnosis.Service{}, reporttest.StartTime.Add(40*24*time.Hour))
 	if a.Outages < 720 || a.Outages > 730 || a.Down != float64(a.Outages)*10 {
 		t.Errorf("%+v, want about 720 outages of 10 s", a)
@@ -143,12 +143,12 @@ func TestOpenGapOutlastsTheHistory(t *testing.T) {
 	} {
 		events := eventsOf(c.first, c.last)
 		s := core.State{Level: core.Level}
-		put, err := ledgerTable.Put(&s, "front", ledgerOf(&s, event.DecodeAll(events[:2]), "front"))
+		put, err := ledgerTable.Put(&s, "front", ledgerOf(&s, history.DecodeAll(events[:2]), "front"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
-		a := ledgerOf(&s, event.DecodeAll(events[2:]), "front").availability(diagnosis.Service{}, reporttest.StartTime.Add(1000*time.Second))
+		a := ledgerOf(&s, history.DecodeAll(events[2:]), "front").availability(diagnosis.Service{}, reporttest.StartTime.Add(1000*time.Second))
 		if a.Down != c.down || a.Planned != c.planned {
 			t.Errorf("%s: %+v", name, a)
 		}

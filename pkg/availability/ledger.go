@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 const (
@@ -42,7 +42,7 @@ type gap struct {
 func (g gap) length() time.Duration { return time.Duration(g.To-g.From) * time.Millisecond }
 
 // ledgerOf returns the stored ledger of a service, brought up to date. records is the decoded history of s.
-func ledgerOf(s *core.State, records []event.Record, service core.ServiceName) ledger {
+func ledgerOf(s *core.State, records []history.Record, service core.ServiceName) ledger {
 	row, _ := ledgerTable.Get(s, string(service))
 	l := row.Value
 	counted := l.Event // periods that ended up to this event are in Gaps already, or do not count
@@ -51,7 +51,7 @@ func ledgerOf(s *core.State, records []event.Record, service core.ServiceName) l
 			continue
 		}
 		l.Event = r.ID
-		if l.First == 0 && event.Answers(r.Event) {
+		if l.First == 0 && history.Answers(r.Event) {
 			l.First = r.Wall.UnixMilli()
 			counted = r.ID
 		}

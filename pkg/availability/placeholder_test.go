@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage/outagetest"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/historytest"
 	"github.com/keepone-ha/keepone/test/sim"
 )
 
@@ -42,11 +42,11 @@ func forEachScenario(t *testing.T, check func(*testing.T, core.State)) {
 // TestFiguresIgnoreWording replaces every text in the history by a placeholder.
 func TestFiguresIgnoreWording(t *testing.T) {
 	forEachScenario(t, func(t *testing.T, s core.State) {
-		want := ledgerOf(&s, event.DecodeAll(s.History), "one")
+		want := ledgerOf(&s, history.DecodeAll(s.History), "one")
 		if len(want.Gaps) == 0 && want.Open == nil {
 			t.Fatal("the service was never down")
 		}
-		wordless, records := outagetest.WithPlaceholders(s)
+		wordless, records := historytest.WithPlaceholders(s)
 		if got := ledgerOf(&wordless, records, "one"); !reflect.DeepEqual(got, want) {
 			t.Errorf("with placeholders: %+v\nwith the stored texts: %+v", got, want)
 		}
@@ -57,7 +57,7 @@ func TestFiguresIgnoreWording(t *testing.T) {
 // of the whole history.
 func TestFiguresIgnoreWhenTheLedgerWasStored(t *testing.T) {
 	forEachScenario(t, func(t *testing.T, s core.State) {
-		records := event.DecodeAll(s.History)
+		records := history.DecodeAll(s.History)
 		now := records[len(records)-1].Wall
 		want := *ledgerOf(&s, records, "one").availability(diagnosis.Service{}, now)
 		for count := range records {

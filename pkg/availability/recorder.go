@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 )
 
@@ -76,7 +76,7 @@ func next(s *core.State, view func() core.View, started, now time.Time) (core.Co
 	for _, spec := range s.Spec.Services {
 		row, _ := ledgerTable.Get(s, string(spec.Name))
 		if slices.ContainsFunc(old, func(e core.Event) bool { return e.ID > row.Value.Event && concerns(e, spec.Name) }) {
-			put, err := ledgerTable.Put(s, string(spec.Name), ledgerOf(s, event.DecodeAll(s.History), spec.Name).trimmed(now))
+			put, err := ledgerTable.Put(s, string(spec.Name), ledgerOf(s, history.DecodeAll(s.History), spec.Name).trimmed(now))
 			put.Service = spec.Name
 			return put, err
 		}
@@ -143,7 +143,7 @@ func wasRecovered(s *core.State, v core.View, last table.Row[map[core.NodeName]c
 		}
 	}
 	return slices.ContainsFunc(s.History, func(e core.Event) bool {
-		isFailover := e.Kind == core.EventGrant && event.Decode(e).Cause == core.CauseFailover
+		isFailover := e.Kind == core.EventGrant && history.Decode(e).Cause == core.CauseFailover
 		return isFailover && lost[e.From] && e.Wall.After(last.Wall)
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -39,7 +39,7 @@ type countedGaps struct {
 var Status = diagnosis.Feature{ServiceFields: []diagnosis.Member{Of}, Describe: describe}
 
 func describe(snapshot op.Snapshot, s *diagnosis.Status) {
-	records := event.DecodeAll(snapshot.State.History)
+	records := history.DecodeAll(snapshot.State.History)
 	for i := range s.Services {
 		svc := &s.Services[i]
 		if l := ledgerOf(&snapshot.State, records, core.ServiceName(svc.Name)); l.First != 0 {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Event is one entry of the replicated history. Programs read it with Decode of pkg/operate/event.
+// Event is one entry of the replicated history. Programs read it with Decode of pkg/history.
 type Event struct {
 	ID      uint64
 	At      Time

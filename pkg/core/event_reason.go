@@ -3,7 +3,7 @@ package core
 import "strings"
 
 // This file contains all that core reads from events. For an event without facts, each function tests a fixed marker in
-// the reason. Other packages use pkg/operate/event.
+// the reason. Other packages use pkg/history.
 
 // IsDrill reports whether the event is a request for a drill.
 func (e Event) IsDrill() bool {

@@ -4,9 +4,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // This file, collect_problems.go and collect_plans.go decide which events get a note. The files text_*.go write the notes.
@@ -75,22 +75,22 @@ type collector struct {
 
 	notes    map[uint64]note // by event. A later event may withdraw a note
 	problems map[problemKey]problem
-	requests map[uint64]event.Record // the first event of each request
+	requests map[uint64]history.Record // the first event of each request
 	// maintenanceBy is the plan that has begun the newest period of maintenance mode.
-	maintenanceBy event.Plan
-	returned      []event.Record // nodes that are back since the last outage of the whole cluster
+	maintenanceBy history.Plan
+	returned      []history.Record // nodes that are back since the last outage of the whole cluster
 }
 
 // collect returns the notes about everything after the event since, including what is still going on. It reads the
 // whole history, because a note about the end of something refers to its beginning.
-func collect(w *writer, records []event.Record, since uint64) []note {
+func collect(w *writer, records []history.Record, since uint64) []note {
 	c := &collector{
 		write:    w,
 		outages:  outage.Derive(&w.State, records),
 		since:    since,
 		notes:    map[uint64]note{},
 		problems: map[problemKey]problem{},
-		requests: map[uint64]event.Record{},
+		requests: map[uint64]history.Record{},
 	}
 	endedOutages := map[uint64][]*outage.Outage{}
 	for _, o := range c.outages.Outages {
@@ -121,10 +121,10 @@ func collect(w *writer, records []event.Record, since uint64) []note {
 }
 
 // hasReceived reports whether the target knows an event already.
-func (c *collector) hasReceived(r event.Record) bool { return r.ID <= c.since }
+func (c *collector) hasReceived(r history.Record) bool { return r.ID <= c.since }
 
 // add adds the note about an event. write is called only if the target has not received the event.
-func (c *collector) add(r event.Record, write func() note) {
+func (c *collector) add(r history.Record, write func() note) {
 	if c.hasReceived(r) {
 		return
 	}
@@ -151,7 +151,7 @@ func (c *collector) addEndedOutage(o *outage.Outage) {
 	case o.Kind == outage.Interruption && c.isStepOfShutdown(o):
 	case o.Kind == outage.Interruption && o.StoppedBy != "":
 		c.add(o.End, func() note { return c.write.stopped(o) })
-	case o.Kind == outage.Interruption && event.Answers(o.End.Event):
+	case o.Kind == outage.Interruption && history.Answers(o.End.Event):
 		first := o.First
 		if o.NetworkLost.ID != 0 { // the move ends that problem too
 			first = o.NetworkLost
@@ -182,7 +182,7 @@ func (c *collector) addReturn(a *outage.Absence) {
 
 // withdrawReturns withdraws the notes about nodes that came back during a time without a leader, and returns their
 // names. No leader saw them leave, so only the event about that time knows how long they were away.
-func (c *collector) withdrawReturns(r event.Record) []string {
+func (c *collector) withdrawReturns(r history.Record) []string {
 	var away []string
 	for _, back := range c.returned {
 		if r.Phases != nil && r.At.Sub(back.At) <= r.Phases.Total() {
@@ -230,7 +230,7 @@ func (c *collector) ongoing() []note {
 }
 
 // addOwn handles an event that is reported by itself.
-func (c *collector) addOwn(r event.Record) {
+func (c *collector) addOwn(r history.Record) {
 	if alert, isAlert := r.Alert(); isAlert {
 		c.addAlert(r, alert)
 		return
@@ -257,13 +257,13 @@ func (c *collector) addOwn(r event.Record) {
 }
 
 // addRequest reports the result of a request about a node. The result of a request about a service shows in its outage.
-func (c *collector) addRequest(r event.Record) {
-	if r.What == event.RequestMade {
+func (c *collector) addRequest(r history.Record) {
+	if r.What == history.RequestMade {
 		c.requests[r.Request] = r
 		return
 	}
 	made := c.requests[r.Request]
-	if made.Plan != event.NoPlan {
+	if made.Plan != history.NoPlan {
 		return
 	}
 	switch r.RequestKind {

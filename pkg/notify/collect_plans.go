@@ -2,35 +2,35 @@ package notify
 
 import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // This file handles rolls and the power supply. They report their own progress, so their single steps get no notes. The advice
 // in such a note would work against the plan.
 
 // addRollOrPower adds the note about an event of a plan. It withdraws a warning that the event has made obsolete.
-func (c *collector) addRollOrPower(r event.Record) {
+func (c *collector) addRollOrPower(r history.Record) {
 	key := problemKey{kind: r.Kind}
 	before := c.problems[key].newest
-	knowsOfShutdown := before.What == event.BatteryLow && c.hasReceived(before)
-	endsHalt := before.What == event.RollHalted && r.What != event.RollStopOrdered
-	endsBattery := before.What == event.OnBattery && (r.What == event.BatteryLow || r.What == event.PowerRestored)
+	knowsOfShutdown := before.What == history.BatteryLow && c.hasReceived(before)
+	endsHalt := before.What == history.RollHalted && r.What != history.RollStopOrdered
+	endsBattery := before.What == history.OnBattery && (r.What == history.BatteryLow || r.What == history.PowerRestored)
 	if endsHalt || endsBattery {
 		c.withdraw(before.ID)
 		delete(c.problems, key)
 	}
 	switch r.What {
-	case event.PowerRestored:
+	case history.PowerRestored:
 		c.withdraw(before.ID) // it has cancelled the shutdown
-	case event.BatteryLow, event.RollHalted:
+	case history.BatteryLow, history.RollHalted:
 		c.problems[key] = problem{newest: r}
-	case event.OnBattery:
-		if before.What != event.BatteryLow {
+	case history.OnBattery:
+		if before.What != history.BatteryLow {
 			c.problems[key] = problem{newest: r}
 		}
-	case event.ShutdownFinished:
+	case history.ShutdownFinished:
 		c.withdraw(before.ID) // the shutdown is over, and this note says how long it lasted
 		delete(c.problems, key)
 	}
@@ -44,11 +44,11 @@ func (c *collector) addRollOrPower(r event.Record) {
 }
 
 // addMaintenance reports maintenance mode, unless a shutdown of the cluster has begun it.
-func (c *collector) addMaintenance(r event.Record) {
-	if r.What == event.MaintenanceOn {
+func (c *collector) addMaintenance(r history.Record) {
+	if r.What == history.MaintenanceOn {
 		c.maintenanceBy = r.Plan
 	}
-	if c.maintenanceBy == event.NoPlan {
+	if c.maintenanceBy == history.NoPlan {
 		c.add(r, func() note { return c.write.plain(r) })
 	}
 }
@@ -69,7 +69,7 @@ func (c *collector) isDue(a *outage.Absence) bool {
 	if plan == nil {
 		return !c.hasReceived(a.First)
 	}
-	return !c.hasReceived(until) && until.What != event.NodeNotAwake // that event has a note of its own
+	return !c.hasReceived(until) && until.What != history.NodeNotAwake // that event has a note of its own
 }
 
 // hasReturnedAsPlanned reports whether a node was absent only while a plan kept it out of use.
@@ -79,8 +79,8 @@ func (c *collector) hasReturnedAsPlanned(a *outage.Absence) bool {
 }
 
 // isSideEffectOfShutdown reports whether a problem only says that a node can't take over because it is shutting down or booting.
-func isSideEffectOfShutdown(s *core.State, h outage.History, r event.Record) bool {
-	if r.What != event.StorageUnusable || r.Node == "" {
+func isSideEffectOfShutdown(s *core.State, h outage.History, r history.Record) bool {
+	if r.What != history.StorageUnusable || r.Node == "" {
 		return false
 	}
 	plan, _ := h.Expecting(r.Node, r.ID)

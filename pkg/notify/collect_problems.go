@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // problemKey identifies something that goes wrong with one event and is resolved with another.
@@ -18,16 +18,16 @@ type problemKey struct {
 
 // problem is what the history says about one problemKey.
 type problem struct {
-	first, newest event.Record
+	first, newest history.Record
 	nodeWasDown   bool // the problem is with the BMC of a node that was down already
 	wasReported   bool // the target knows that VMs are down
 }
 
-func keyOfProblem(r event.Record) problemKey {
+func keyOfProblem(r history.Record) problemKey {
 	return problemKey{service: r.Service, node: r.Node, kind: core.EventProblem, network: r.IsAboutNetwork()}
 }
 
-func (c *collector) addProblem(r event.Record) {
+func (c *collector) addProblem(r history.Record) {
 	if isSideEffectOfShutdown(&c.write.State, c.outages, r) {
 		return
 	}
@@ -37,7 +37,7 @@ func (c *collector) addProblem(r event.Record) {
 }
 
 // addResolved ends a problem. A target that has not received its beginning gets only the end.
-func (c *collector) addResolved(r event.Record) {
+func (c *collector) addResolved(r history.Record) {
 	key := keyOfProblem(r)
 	p, isOpen := c.problems[key]
 	if !isOpen {
@@ -49,12 +49,12 @@ func (c *collector) addResolved(r event.Record) {
 }
 
 // addVMs handles news about the VMs of a lost host. A target gets only the newest numbers.
-func (c *collector) addVMs(r event.Record) {
+func (c *collector) addVMs(r history.Record) {
 	key := problemKey{service: r.Service, node: r.Node, kind: r.Kind}
 	before := c.problems[key]
 	c.withdraw(before.newest.ID)
-	wasReported := before.wasReported || (before.newest.What == event.VMsStillDown && c.hasReceived(before.newest))
-	isOver := r.What == event.VMsRunAgain || r.What == event.VMsUntouched
+	wasReported := before.wasReported || (before.newest.What == history.VMsStillDown && c.hasReceived(before.newest))
+	isOver := r.What == history.VMsRunAgain || r.What == history.VMsUntouched
 	c.problems[key] = problem{newest: r, wasReported: wasReported && !isOver}
 	c.add(r, func() note { return c.write.vms(r, wasReported, leaderlessBeforeVMs(c.outages, r)) })
 }
@@ -63,7 +63,7 @@ func (c *collector) addVMs(r event.Record) {
 func (c *collector) reportsVMsDown(node core.NodeName) bool {
 	for key, p := range c.problems {
 		isAboutItsVMs := key.kind == core.EventGuests && key.node == node
-		if isAboutItsVMs && p.newest.What == event.VMsStillDown && !c.hasReceived(p.newest) {
+		if isAboutItsVMs && p.newest.What == history.VMsStillDown && !c.hasReceived(p.newest) {
 			_, hasCard := c.write.cardOfVMs(node)
 			return hasCard
 		}
@@ -71,12 +71,12 @@ func (c *collector) reportsVMsDown(node core.NodeName) bool {
 	return false
 }
 
-func keyOfAlert(r event.Record, alert event.Alert) problemKey {
+func keyOfAlert(r history.Record, alert history.Alert) problemKey {
 	return problemKey{service: r.Service, node: r.Node, alert: alert.Kind}
 }
 
 // addAlert handles an event that begins, changes or ends an alert. A target gets only the newest one.
-func (c *collector) addAlert(r event.Record, alert event.Alert) {
+func (c *collector) addAlert(r history.Record, alert history.Alert) {
 	key := keyOfAlert(r, alert)
 	p := c.problems[key]
 	c.withdraw(p.newest.ID)

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -80,7 +80,7 @@ func NewIncidentList(snapshot op.Snapshot, status diagnosis.Status, service core
 	view := func() core.View { return snapshot.Facts.View }
 	w := &writer{State: snapshot.State, view: view, now: snapshot.Facts.Now, cachedStatus: &status}
 	list := IncidentList{Schema: diagnosis.Schema, Incidents: []Incident{}}
-	for _, one := range groupIncidents(w, event.DecodeAll(snapshot.State.History), snapshot.Facts.At) {
+	for _, one := range groupIncidents(w, history.DecodeAll(snapshot.State.History), snapshot.Facts.At) {
 		isOfOtherServices := service != "" && len(one.services) > 0 && !slices.Contains(one.services, service)
 		if !isOfOtherServices {
 			list.Incidents = append(list.Incidents, one.finish())
@@ -112,7 +112,7 @@ func (i *incident) raise(kind IncidentKind) {
 	}
 }
 
-func (i *incident) addEvent(r event.Record) {
+func (i *incident) addEvent(r history.Record) {
 	if r.ID == 0 {
 		return
 	}
@@ -123,7 +123,7 @@ func (i *incident) addEvent(r event.Record) {
 }
 
 // addLine adds an event with the sentences of its notification.
-func (i *incident) addLine(r event.Record, text string) {
+func (i *incident) addLine(r history.Record, text string) {
 	i.addEvent(r)
 	i.Messages = append(i.Messages, IncidentLine{At: r.Wall, Text: core.HidePasswords(oneLine(text))})
 }

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // This file assigns the events that are reported by themselves to incidents. Routine events, such as snapshots and changes of
@@ -20,7 +20,7 @@ import (
 // openProblem is a problem whose end has not been found yet.
 type openProblem struct {
 	*incident
-	first event.Record
+	first history.Record
 	isOwn bool // otherwise the problem is a side effect of its incident
 }
 
@@ -31,7 +31,7 @@ type lostVMs struct {
 	running int // number of VMs that have a Downtime already
 }
 
-func (g *grouping) addSingle(r event.Record) {
+func (g *grouping) addSingle(r history.Record) {
 	w := g.write
 	if alert, isAlert := r.Alert(); isAlert {
 		g.addAlert(r, alert)
@@ -51,15 +51,15 @@ func (g *grouping) addSingle(r event.Record) {
 	case core.EventResolved:
 		g.resolve(keyOfProblem(r), r)
 	case core.EventVolume:
-		if r.What == event.RestoreDrillFailed {
+		if r.What == history.RestoreDrillFailed {
 			g.begin(IncidentWarning, "Restore drill failed", r).addLine(r, w.sentence(r))
-		} else if r.What == event.RestoreDrillPassed {
+		} else if r.What == history.RestoreDrillPassed {
 			g.begin(IncidentPlanned, "Restore drill passed", r).addLine(r, w.sentence(r))
 		}
 	}
 }
 
-func (g *grouping) addAlert(r event.Record, alert event.Alert) {
+func (g *grouping) addAlert(r history.Record, alert history.Alert) {
 	if alert.IsOver {
 		g.resolve(keyOfAlert(r, alert), r)
 		return
@@ -68,8 +68,8 @@ func (g *grouping) addAlert(r event.Record, alert event.Alert) {
 }
 
 // addRequest adds both events of a request to the incident that it belongs to. An operator's drain is an incident of its own.
-func (g *grouping) addRequest(r event.Record) {
-	if r.What == event.RequestMade {
+func (g *grouping) addRequest(r history.Record) {
+	if r.What == history.RequestMade {
 		g.requests[r.Request] = r
 		return
 	}
@@ -82,7 +82,7 @@ func (g *grouping) addRequest(r event.Record) {
 	case i != nil:
 		i.addEvent(r)
 	case isDrain && r.RequestState == core.RequestDone:
-		i = g.begin(IncidentPlanned, fmt.Sprintf("%s was %sed by %s", r.Node, r.RequestKind, cmp.Or(event.Person(made.By), "an operator")), r)
+		i = g.begin(IncidentPlanned, fmt.Sprintf("%s was %sed by %s", r.Node, r.RequestKind, cmp.Or(history.Person(made.By), "an operator")), r)
 	case isFence && made.ByPerson:
 		i = g.ofLostNode(r.Node, r.Wall, r.Wall)
 		if i != nil {
@@ -94,7 +94,7 @@ func (g *grouping) addRequest(r event.Record) {
 	}
 }
 
-func (g *grouping) addMaintenance(r event.Record) {
+func (g *grouping) addMaintenance(r history.Record) {
 	key := problemKey{kind: r.Kind}
 	if p := g.outages.ShutdownAt(r.ID); p != nil && g.unresolved[key] == nil {
 		g.ofPlan[p].addEvent(r)
@@ -102,12 +102,12 @@ func (g *grouping) addMaintenance(r event.Record) {
 	}
 	period := g.unresolved[key]
 	switch {
-	case r.What == event.MaintenanceOn && period == nil:
+	case r.What == history.MaintenanceOn && period == nil:
 		period = &openProblem{incident: g.begin(IncidentPlanned, "Maintenance mode", r), first: r, isOwn: true}
 		g.unresolved[key] = period
 	case period == nil:
 		return
-	case r.What == event.MaintenanceOff:
+	case r.What == history.MaintenanceOff:
 		delete(g.unresolved, key)
 	}
 	period.addLine(r, g.write.plain(r).what)
@@ -115,7 +115,7 @@ func (g *grouping) addMaintenance(r event.Record) {
 
 // addProblem adds a problem with a BMC or the storage. One that follows from the absence of its node belongs to
 // that incident.
-func (g *grouping) addProblem(r event.Record) {
+func (g *grouping) addProblem(r history.Record) {
 	key := keyOfProblem(r)
 	plan, _ := g.outages.Expecting(r.Node, r.ID)
 	i := cmp.Or(g.ofPlan[plan], g.ofLostNode(r.Node, r.Wall, r.Wall))
@@ -140,7 +140,7 @@ type series struct {
 
 // addOwnProblem adds a problem that no other incident explains. Equal problems that begin on several machines at about the same
 // time probably have one cause, such as the network of the BMCs, and share an incident.
-func (g *grouping) addOwnProblem(key problemKey, r event.Record) {
+func (g *grouping) addOwnProblem(key problemKey, r history.Record) {
 	const sameTime = 2 * time.Minute
 	n := g.write.problem(r, false)
 	s := g.series[r.What]
@@ -155,7 +155,7 @@ func (g *grouping) addOwnProblem(key problemKey, r event.Record) {
 	g.unresolved[key] = &openProblem{incident: s.incident, first: r, isOwn: true}
 }
 
-func (g *grouping) beginProblem(key problemKey, r event.Record, n note) {
+func (g *grouping) beginProblem(key problemKey, r history.Record, n note) {
 	p := g.unresolved[key]
 	if p == nil || !p.isOwn {
 		p = &openProblem{incident: g.begin(IncidentWarning, n.title, r), first: r, isOwn: true}
@@ -167,7 +167,7 @@ func (g *grouping) beginProblem(key problemKey, r event.Record, n note) {
 	p.addLine(r, n.what)
 }
 
-func (g *grouping) resolve(key problemKey, r event.Record) {
+func (g *grouping) resolve(key problemKey, r history.Record) {
 	p := g.unresolved[key]
 	if p == nil {
 		return
@@ -185,7 +185,7 @@ func (g *grouping) resolve(key problemKey, r event.Record) {
 }
 
 // addVMs adds news about the VMs of a lost host.
-func (g *grouping) addVMs(r event.Record) {
+func (g *grouping) addVMs(r history.Record) {
 	key := problemKey{service: r.Service, node: r.Node, kind: r.Kind}
 	lost := g.lostVMs[key]
 	leaderless := leaderlessBeforeVMs(g.outages, r)
@@ -195,7 +195,7 @@ func (g *grouping) addVMs(r event.Record) {
 	}
 	delete(g.lostVMs, key)
 	lost.addLine(r, g.write.vmsText(r, leaderless))
-	if r.What == event.VMsUntouched {
+	if r.What == history.VMsUntouched {
 		return
 	}
 	lost.raise(IncidentOutage)
@@ -209,20 +209,20 @@ func (g *grouping) addVMs(r event.Record) {
 		down.What = lost.next(restarted, r.Node)
 		lost.addDowntime(down, r.Wall)
 		lost.running = r.VMs
-	case wasStillDown && r.What == event.VMsRunAgain:
+	case wasStillDown && r.What == history.VMsRunAgain:
 		down.What = lost.restOf(r.Node)
 		lost.addDowntime(down, r.Wall)
 	}
-	if r.What == event.VMsStillDown {
+	if r.What == history.VMsStillDown {
 		g.lostVMs[key] = lost
 	}
 }
 
-func (g *grouping) beginVMs(r event.Record, leaderless *outage.Outage) *lostVMs {
+func (g *grouping) beginVMs(r history.Record, leaderless *outage.Outage) *lostVMs {
 	down := Downtime{Since: r.Wall.Add(-vmsDownFor(r, leaderless)), AtMost: leaderless != nil && leaderless.Kind == outage.Blackout}
 	i := cmp.Or(g.ofLeaderless[leaderless], g.ofLostNode(r.Node, down.Since, r.Wall))
 	if i == nil { // a standalone host
-		i = g.begin(IncidentWarning, event.Loss{Node: r.Node, Proof: r.Proof}.String(), r)
+		i = g.begin(IncidentWarning, history.Loss{Node: r.Node, Proof: r.Proof}.String(), r)
 	}
 	if r.Phases == nil && leaderless == nil { // no VM runs again, so the event does not say when the host was lost
 		down.Since = i.Began
@@ -274,12 +274,12 @@ func (l *lostVMs) next(count int, host core.NodeName) string {
 }
 
 // leaderlessBeforeVMs returns the time without a leader in which the host of some VMs was lost, or nil.
-func leaderlessBeforeVMs(h outage.History, r event.Record) *outage.Outage {
+func leaderlessBeforeVMs(h outage.History, r history.Record) *outage.Outage {
 	return h.Leaderless(r.Wall.Add(-vmsDownFor(r, nil)), r.Wall)
 }
 
 // vmsDownFor returns how long users waited for the VMs that an event reports as running. leaderless may be nil.
-func vmsDownFor(r event.Record, leaderless *outage.Outage) time.Duration {
+func vmsDownFor(r history.Record, leaderless *outage.Outage) time.Duration {
 	var took time.Duration
 	if r.Phases != nil {
 		took = r.Phases.Total()

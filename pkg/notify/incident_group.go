@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // This file assigns planned work, absences of nodes and outages of services to incidents. The widest cause comes first and
@@ -19,7 +19,7 @@ import (
 // grouping is the state of groupIncidents.
 type grouping struct {
 	write   *writer
-	records []event.Record
+	records []history.Record
 	outages outage.History
 	now     time.Time
 
@@ -30,11 +30,11 @@ type grouping struct {
 	ofNetwork    map[uint64]*incident // by the event with which the network was lost
 	unresolved   map[problemKey]*openProblem
 	lostVMs      map[problemKey]*lostVMs
-	requests     map[uint64]event.Record
-	series       map[event.What]*series // the newest one of each kind of problem
+	requests     map[uint64]history.Record
+	series       map[history.What]*series // the newest one of each kind of problem
 }
 
-func groupIncidents(w *writer, records []event.Record, now time.Time) []*incident {
+func groupIncidents(w *writer, records []history.Record, now time.Time) []*incident {
 	g := &grouping{
 		write: w, records: records, outages: outage.Derive(&w.State, records), now: now,
 		ofPlan:       map[*outage.Plan]*incident{},
@@ -43,8 +43,8 @@ func groupIncidents(w *writer, records []event.Record, now time.Time) []*inciden
 		ofNetwork:    map[uint64]*incident{},
 		unresolved:   map[problemKey]*openProblem{},
 		lostVMs:      map[problemKey]*lostVMs{},
-		requests:     map[uint64]event.Record{},
-		series:       map[event.What]*series{},
+		requests:     map[uint64]history.Record{},
+		series:       map[history.What]*series{},
 	}
 	for _, p := range g.outages.Plans {
 		g.addPlan(p)
@@ -75,7 +75,7 @@ func groupIncidents(w *writer, records []event.Record, now time.Time) []*inciden
 }
 
 // begin adds an incident.
-func (g *grouping) begin(kind IncidentKind, title string, first event.Record) *incident {
+func (g *grouping) begin(kind IncidentKind, title string, first history.Record) *incident {
 	i := &incident{Incident: Incident{Kind: kind, Title: title, Began: first.Wall.Add(-first.Silence())}}
 	i.addEvent(first)
 	g.all = append(g.all, i)
@@ -83,8 +83,8 @@ func (g *grouping) begin(kind IncidentKind, title string, first event.Record) *i
 }
 
 // addEvents adds the events from first to end that match. The ID of end is 0 if there is no end yet.
-func (g *grouping) addEvents(i *incident, first, end event.Record, matches func(event.Record) bool) {
-	from, _ := slices.BinarySearchFunc(g.records, first.ID, func(r event.Record, id uint64) int { return cmp.Compare(r.ID, id) })
+func (g *grouping) addEvents(i *incident, first, end history.Record, matches func(history.Record) bool) {
+	from, _ := slices.BinarySearchFunc(g.records, first.ID, func(r history.Record, id uint64) int { return cmp.Compare(r.ID, id) })
 	for _, r := range g.records[from:] {
 		if end.ID != 0 && r.ID > end.ID {
 			return
@@ -96,7 +96,7 @@ func (g *grouping) addEvents(i *incident, first, end event.Record, matches func(
 }
 
 // endOf returns the time of the event that ends something, or the present time if there is no such event.
-func (g *grouping) endOf(end event.Record) time.Time {
+func (g *grouping) endOf(end history.Record) time.Time {
 	if end.ID == 0 {
 		return g.now
 	}
@@ -107,12 +107,12 @@ func (g *grouping) addPlan(p *outage.Plan) {
 	i := g.begin(IncidentPlanned, planTitle(p), p.First)
 	g.ofPlan[p] = i
 	_, hasPowerCard := g.write.status().Card(diagnosis.KindPower) // a UPS can leave the cluster document without an event
-	if p.IsOpen() && (p.Kind == event.PlanRoll || hasPowerCard) {
+	if p.IsOpen() && (p.Kind == history.PlanRoll || hasPowerCard) {
 		i.markPending("Not over yet")
 	}
 	isUnplanned := false
 	for _, r := range p.Records {
-		if r.What == event.RollNodeDone || r.What == event.RollStopOrdered {
+		if r.What == history.RollNodeDone || r.What == history.RollStopOrdered {
 			i.addEvent(r)
 			continue
 		}
@@ -121,7 +121,7 @@ func (g *grouping) addPlan(p *outage.Plan) {
 		if n.severity != core.SeverityInfo {
 			i.raise(IncidentWarning)
 		}
-		isUnplanned = isUnplanned || r.What == event.BatteryLow
+		isUnplanned = isUnplanned || r.What == history.BatteryLow
 	}
 	if isUnplanned {
 		i.raise(IncidentOutage)
@@ -132,15 +132,15 @@ func (g *grouping) addPlan(p *outage.Plan) {
 }
 
 func planTitle(p *outage.Plan) string {
-	hasLowBattery := slices.ContainsFunc(p.Records, func(r event.Record) bool { return r.What == event.BatteryLow })
+	hasLowBattery := slices.ContainsFunc(p.Records, func(r history.Record) bool { return r.What == history.BatteryLow })
 	switch {
-	case p.Kind == event.PlanRoll && p.End.What == event.RollComplete:
+	case p.Kind == history.PlanRoll && p.End.What == history.RollComplete:
 		return "Roll, complete"
-	case p.Kind == event.PlanRoll && p.End.What == event.RollStopped:
+	case p.Kind == history.PlanRoll && p.End.What == history.RollStopped:
 		return "Roll, stopped"
-	case p.Kind == event.PlanRoll && p.Records[len(p.Records)-1].What == event.RollHalted:
+	case p.Kind == history.PlanRoll && p.Records[len(p.Records)-1].What == history.RollHalted:
 		return "Roll, halted"
-	case p.Kind == event.PlanRoll:
+	case p.Kind == history.PlanRoll:
 		return "Roll"
 	case hasLowBattery:
 		return "Power outage: the battery ran low, and keepone shut the cluster down"
@@ -195,7 +195,7 @@ func (g *grouping) addAbsence(a *outage.Absence) {
 		i = g.beginAbsence(a)
 	}
 	g.ofAbsence[a] = i
-	isOfNode := func(r event.Record) bool {
+	isOfNode := func(r history.Record) bool {
 		isAboutPresence := r.Kind == core.EventNode || r.Kind == core.EventFence || r.Kind == core.EventStorageFence
 		return r.Node == node && isAboutPresence
 	}
@@ -213,8 +213,8 @@ func (g *grouping) beginAbsence(a *outage.Absence) *incident {
 	lastHeard, _ := a.LastHeartbeat()
 	loss := a.Loss
 	loss.ShutDown = diagnosis.WasShutDown(&g.write.State, loss.Node, lastHeard)
-	isUnexplained := loss.Cause().Kind == event.CauseSilence
-	loss.Rebooted = isUnexplained && a.End.What == event.NodeBooted
+	isUnexplained := loss.Cause().Kind == history.CauseSilence
+	loss.Rebooted = isUnexplained && a.End.What == history.NodeBooted
 	kind := IncidentWarning
 	if loss.OrderedBy != "" || loss.ShutDown || g.wasDrained(loss.Node, a.First.ID) {
 		kind = IncidentPlanned
@@ -223,7 +223,7 @@ func (g *grouping) beginAbsence(a *outage.Absence) *incident {
 }
 
 // isFirstBoot reports whether the history has no earlier sign of the event's node since that node joined.
-func (g *grouping) isFirstBoot(boot event.Record) bool {
+func (g *grouping) isFirstBoot(boot history.Record) bool {
 	for _, r := range slices.Backward(g.records) {
 		if r.ID >= boot.ID || r.Node != boot.Node {
 			continue
@@ -277,7 +277,7 @@ func (g *grouping) addInterruption(o *outage.Outage) {
 	if o.IsSuspected() || isAbandoned { // its service was removed, or is still being installed
 		return
 	}
-	isOfService := func(r event.Record) bool { return r.Service == o.Service && classes[r.Kind] == classOutage }
+	isOfService := func(r history.Record) bool { return r.Service == o.Service && classes[r.Kind] == classOutage }
 	if p := g.outages.ShutdownAt(o.First.ID); p != nil {
 		g.addEvents(g.ofPlan[p], o.First, o.End, isOfService)
 		return
@@ -296,7 +296,7 @@ func (g *grouping) addInterruption(o *outage.Outage) {
 		n.what = fmt.Sprintf("%s is down%s.", down.What, w.cause(o).Clause())
 	case o.StoppedBy != "":
 		n = w.stopped(o)
-	case !event.Answers(o.End.Event): // Pacemaker has mapped the volume, and does not want the container yet
+	case !history.Answers(o.End.Event): // Pacemaker has mapped the volume, and does not want the container yet
 		return
 	default:
 		n = w.runsAgain(o, cmp.Or(o.NetworkLost, o.First), false, blackout)
@@ -340,11 +340,11 @@ func (g *grouping) ofQuorumLoss(o *outage.Outage) *incident {
 // ofCause returns the incident of the loss or the roll that has interrupted a service, or nil.
 func (g *grouping) ofCause(o *outage.Outage) *incident {
 	cause := g.write.cause(o)
-	if cause.Kind == event.CauseDrain {
+	if cause.Kind == history.CauseDrain {
 		plan, _ := g.outages.Expecting(cause.Node, o.First.ID)
 		return g.ofPlan[plan]
 	}
-	if cause.Kind == event.CauseShutdown && o.Loss.Node == "" {
+	if cause.Kind == history.CauseShutdown && o.Loss.Node == "" {
 		return g.ofShutdown(cause.Node, o.First)
 	}
 	return g.ofLostNode(o.Loss.Node, o.Began(), g.endOf(o.End))
@@ -354,7 +354,7 @@ func (g *grouping) ofCause(o *outage.Outage) *incident {
 const restOfShutdown = 5 * time.Minute
 
 // ofShutdown returns the incident of a node's first absence after its shutdown has stopped a service, or nil.
-func (g *grouping) ofShutdown(node core.NodeName, stop event.Record) *incident {
+func (g *grouping) ofShutdown(node core.NodeName, stop history.Record) *incident {
 	for _, a := range g.outages.Absences {
 		follows := a.First.ID > stop.ID && a.First.At.Sub(stop.At) < restOfShutdown
 		if a.Loss.Node == node && follows {

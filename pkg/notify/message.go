@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // Message is what a target receives.
@@ -57,7 +57,7 @@ func Next(s core.State, view func() core.View, now core.Time, target core.Notify
 // NextWithFeatures is Next with the advice that the features give in the status.
 func NextWithFeatures(features []diagnosis.Feature, s core.State, view func() core.View, now core.Time, target core.NotifySpec, d Delivery) (Message, core.Time) {
 	w := &writer{State: s, view: view, now: now, features: features}
-	return compose(s, unsent(w, event.DecodeAll(s.History), target, d.Event), d)
+	return compose(s, unsent(w, history.DecodeAll(s.History), target, d.Event), d)
 }
 
 // compose returns the message for these notes, and the earliest time at which it may be sent.
@@ -77,7 +77,7 @@ func compose(s core.State, notes []note, d Delivery) (Message, core.Time) {
 }
 
 // unsent returns the notes that the target wants and has not received: the most urgent first, then the newest.
-func unsent(w *writer, records []event.Record, target core.NotifySpec, since uint64) []note {
+func unsent(w *writer, records []history.Record, target core.NotifySpec, since uint64) []note {
 	mutes := diagnosis.Mutes(&w.State, w.now)
 	wanted := slices.DeleteFunc(collect(w, records, since), func(n note) bool {
 		return !target.Wants(n.audience, n.service) || mutes.Of(n.card, n.audience) != nil

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // note is one thing that a message may report, such as a failover.
@@ -57,7 +57,7 @@ type group struct {
 // groupKey is equal for notes that are merged.
 type groupKey struct {
 	topic    topic
-	cause    event.Cause
+	cause    history.Cause
 	node     core.NodeName
 	failure  string // compared only as a whole
 	drill    bool

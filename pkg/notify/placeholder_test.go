@@ -12,15 +12,15 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
-	"github.com/keepone-ha/keepone/internal/operate/outage/outagetest"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/historytest"
 	"github.com/keepone-ha/keepone/test/sim"
 )
 
 // decisions returns everything about the next message except its words: which notes it has, how they are merged,
 // their severity, whom they reach, what they resolve, and when the message is sent.
-func decisions(w *writer, records []event.Record, d Delivery) string {
+func decisions(w *writer, records []history.Record, d Delivery) string {
 	notes := unsent(w, records, core.NotifySpec{Severity: core.SeverityInfo}, d.Event)
 	m, at := compose(w.State, notes, d)
 	text := fmt.Sprintf("at %d: event %d, %d events, %s, ends %t\n", at, m.Event, m.Events, m.Severity, m.Ends)
@@ -34,8 +34,8 @@ func decisions(w *writer, records []event.Record, d Delivery) string {
 func compareDecisions(t *testing.T, s core.State, v core.View, now core.Time, d Delivery) {
 	t.Helper()
 	view := func() core.View { return v }
-	want := decisions(&writer{State: s, view: view, now: now}, event.DecodeAll(s.History), d)
-	wordless, records := outagetest.WithPlaceholders(s)
+	want := decisions(&writer{State: s, view: view, now: now}, history.DecodeAll(s.History), d)
+	wordless, records := historytest.WithPlaceholders(s)
 	if got := decisions(&writer{State: wordless, view: view, now: now}, records, d); got != want {
 		t.Fatalf("with placeholders:\n%s\nwith the stored texts:\n%s", got, want)
 	}

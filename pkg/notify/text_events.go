@@ -4,29 +4,29 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // vms reports what has become of the VMs of a lost host. wasReported is set if the target knows that some are down.
 // leaderless is the time without a leader in which the host was lost, or nil.
-func (w *writer) vms(r event.Record, wasReported bool, leaderless *outage.Outage) note {
+func (w *writer) vms(r history.Record, wasReported bool, leaderless *outage.Outage) note {
 	var n note
 	switch r.What {
-	case event.VMsStillDown:
+	case history.VMsStillDown:
 		n = newNote(core.SeverityCritical, fmt.Sprintf("VMs of %s are down", r.Node))
 		n.advice = []string{"`keepone status` shows what they wait for."}
-	case event.VMsRunAgain, event.VMsUntouched:
+	case history.VMsRunAgain, history.VMsUntouched:
 		n = newNote(core.SeverityWarning, fmt.Sprintf("VMs of %s are running again", r.Node))
 		n.ends = wasReported
 	default: // written by a later version: do not claim that the VMs run
 		n = newNote(core.SeverityWarning, fmt.Sprintf("Check the VMs of %s", r.Node))
 	}
 	n.what = w.vmsText(r, leaderless)
-	if r.What == event.VMsStillDown {
+	if r.What == history.VMsStillDown {
 		w.useCardOfVMs(&n, r.Node)
 	}
 	if wasReported {
@@ -36,7 +36,7 @@ func (w *writer) vms(r event.Record, wasReported bool, leaderless *outage.Outage
 }
 
 // vmsText returns what an event says about the VMs of a lost host. leaderless may be nil.
-func (w *writer) vmsText(r event.Record, leaderless *outage.Outage) string {
+func (w *writer) vmsText(r history.Record, leaderless *outage.Outage) string {
 	text := terminal.WithFullStop(r.Reason)
 	if leaderless != nil && r.Phases != nil {
 		text += fmt.Sprintf(" Including the time before, users waited for up to %s.", phrase.Spelled.Format(vmsDownFor(r, leaderless)))
@@ -79,7 +79,7 @@ func (w *writer) useCardOfVMs(n *note, host core.NodeName) {
 
 // rollOrPower reports an event of a roll or of the power supply. knowsOfShutdown is set if the target knows that
 // the cluster was shut down for a low battery.
-func (w *writer) rollOrPower(r event.Record, knowsOfShutdown bool) note {
+func (w *writer) rollOrPower(r history.Record, knowsOfShutdown bool) note {
 	n := newNote(core.SeverityInfo, r.Summary)
 	n.what = terminal.WithFullStop(r.Reason)
 	if r.Node == "" { // otherwise the text begins with the name of the node
@@ -87,22 +87,22 @@ func (w *writer) rollOrPower(r event.Record, knowsOfShutdown bool) note {
 		n.what = terminal.Capitalize(n.what)
 	}
 	switch {
-	case r.What == event.RollHalted:
+	case r.What == history.RollHalted:
 		n.setSeverity(core.SeverityWarning)
 		n.advice = []string{w.running(), "Fix the cause. Then: `keepone roll resume`. To end the roll instead: `keepone roll stop`."}
-	case r.What == event.RollInterrupts:
+	case r.What == history.RollInterrupts:
 		n.setSeverity(core.SeverityWarning)
 		n.title = terminal.Capitalize(n.title)
 		n.what = terminal.Capitalize(n.what)
-	case r.What == event.OnBattery:
+	case r.What == history.OnBattery:
 		n.setSeverity(core.SeverityWarning)
 		n.advice = []string{w.running(), "Check the mains power. keepone shuts the cluster down by itself when the battery is low."}
-	case r.What == event.NodeNotAwake:
+	case r.What == history.NodeNotAwake:
 		n.setSeverity(core.SeverityWarning)
 		n.advice = []string{w.running(), "Check the node and its BMC, and power it on."}
-	case r.What == event.BatteryLow:
+	case r.What == history.BatteryLow:
 		n.setSeverity(core.SeverityCritical)
-	case r.What == event.ShutdownFinished:
+	case r.What == history.ShutdownFinished:
 		n.advice = []string{w.running()}
 		if r.Incomplete {
 			n.setSeverity(core.SeverityCritical)
@@ -112,14 +112,14 @@ func (w *writer) rollOrPower(r event.Record, knowsOfShutdown bool) note {
 			n.audience = core.SeverityCritical
 			n.ends = knowsOfShutdown
 		}
-	case r.What == event.PowerRestored:
+	case r.What == history.PowerRestored:
 		n.audience = core.SeverityWarning
 	}
 	return n
 }
 
 // plain reports an event by its own text.
-func (w *writer) plain(r event.Record) note {
+func (w *writer) plain(r history.Record) note {
 	n := newNote(core.SeverityInfo, r.Reason)
 	n.service = r.Service
 	if r.Service != "" {
@@ -127,21 +127,21 @@ func (w *writer) plain(r event.Record) note {
 	}
 	n.what = w.sentence(r)
 	switch r.What {
-	case event.MaintenanceOff:
+	case history.MaintenanceOff:
 		n.title = "Maintenance mode is off"
 		n.what = terminal.Capitalize(n.what) + " Failover works again."
 		n.advice = []string{w.running()}
-	case event.MaintenanceOn:
+	case history.MaintenanceOn:
 		n.title = "Maintenance mode is on"
 		n.what = terminal.Capitalize(n.what)
 		n.advice = []string{"No service is moved or restarted until it expires. `keepone maintenance off` turns it off."}
-	case event.MemberJoined, event.MemberRemoved:
+	case history.MemberJoined, history.MemberRemoved:
 		n.title = r.Text("")
-	case event.VMsCrashed:
+	case history.VMsCrashed:
 		n.setSeverity(core.SeverityWarning)
 		n.title = r.Summary
 		n.advice = []string{terminal.Capitalize(r.Detail) + "."}
-	case event.RestoreDrillFailed:
+	case history.RestoreDrillFailed:
 		n.setSeverity(core.SeverityWarning)
 		n.title = "Restore drill failed"
 		n.advice = []string{"The newest backup may be useless. Fix the cause, and repeat the drill."}

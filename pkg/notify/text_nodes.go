@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // nodeIsDown reports a node that does not respond, and that held no service.
@@ -37,7 +37,7 @@ func (w *writer) nodeIsDown(a *outage.Absence) note {
 }
 
 // fenceFails reports a node without services whose fence has failed.
-func (w *writer) fenceFails(r event.Record) note {
+func (w *writer) fenceFails(r history.Record) note {
 	n := newNote(core.SeverityWarning, string(r.Node)+" can't be fenced")
 	n.event = r.ID
 	n.at = r.At
@@ -64,11 +64,11 @@ func (w *writer) nodeIsBack(a *outage.Absence, wasReported bool) note {
 
 	lastHeard, lastHeardWall := a.LastHeartbeat()
 	away := max(a.End.At.Sub(lastHeard), a.End.Wall.Sub(lastHeardWall)) // cluster time may stand still without a leader
-	hasBooted := a.End.What == event.NodeBooted
+	hasBooted := a.End.What == history.NodeBooted
 	switch {
 	case a.First.ID == a.End.ID || (hasBooted && away < shortestBoot):
-		n.title = event.Booted(node)
-		n.what = event.Booted(node) + "."
+		n.title = history.Booted(node)
+		n.what = history.Booted(node) + "."
 		return n
 	case hasBooted:
 		n.what = fmt.Sprintf("%s is back. It was unreachable for %s from %s, and has rebooted.", node, phrase.Spelled.Format(away), w.clock(lastHeardWall))
@@ -83,7 +83,7 @@ func (w *writer) nodeIsBack(a *outage.Absence, wasReported bool) note {
 }
 
 // requestAnswered reports the result of a request about a node. by is empty if the request has left the history.
-func (w *writer) requestAnswered(r event.Record, by string) note {
+func (w *writer) requestAnswered(r history.Record, by string) note {
 	n := newNote(core.SeverityInfo, fmt.Sprintf("%s: %s %s", r.Node, r.RequestKind, r.RequestState))
 	n.what = r.Text(w.name(r.Service))
 	if by != "" {

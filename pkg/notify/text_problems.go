@@ -8,17 +8,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // problem reports a problem that would affect the next failover. nodeWasDown is set if the problem is with the BMC
 // of a node whose loss is reported already.
-func (w *writer) problem(r event.Record, nodeWasDown bool) note {
+func (w *writer) problem(r history.Record, nodeWasDown bool) note {
 	var n note
 	switch {
 	case r.Service == "":
 		n = w.bmcProblem(r.Node, nodeWasDown)
-	case r.What == event.NetworkLost:
+	case r.What == history.NetworkLost:
 		n = w.networkProblem(r)
 	case r.Node == "":
 		n = w.storageProblem(r.Service)
@@ -28,7 +28,7 @@ func (w *writer) problem(r event.Record, nodeWasDown bool) note {
 	n.service = r.Service
 	n.needsTitle = true
 	n.detail = r.Detail
-	if r.What == event.Unknown {
+	if r.What == history.Unknown {
 		n.detail = r.Reason
 	}
 	return n
@@ -50,7 +50,7 @@ func (w *writer) bmcProblem(node core.NodeName, nodeWasDown bool) note {
 	return n
 }
 
-func (w *writer) networkProblem(r event.Record) note {
+func (w *writer) networkProblem(r history.Record) note {
 	n := newNote(core.SeverityCritical, w.name(r.Service)+" has no network")
 	n.what = fmt.Sprintf("Users can't reach it on %s.", r.Node)
 	n.advice = []string{"Check cable, switch and bridge. It moves if another node stays connected."}
@@ -71,8 +71,8 @@ func (w *writer) storageProblem(service core.ServiceName) note {
 	return n
 }
 
-func (w *writer) storageProblemOfNode(r event.Record) note {
-	n := newNote(core.SeverityWarning, fmt.Sprintf("%s can't take over %s", r.Node, event.Object(w.Spec, r.Service)))
+func (w *writer) storageProblemOfNode(r history.Record) note {
+	n := newNote(core.SeverityWarning, fmt.Sprintf("%s can't take over %s", r.Node, history.Object(w.Spec, r.Service)))
 	n.card = diagnosis.CardID(diagnosis.KindStorage, r.Node)
 	n.what = w.running()
 	n.advice = []string{"`keepone doctor` shows what to do."}
@@ -84,7 +84,7 @@ func (w *writer) storageProblemOfNode(r event.Record) note {
 
 // resolved reports the end of a problem under the title of its beginning. wasReported is set if the target has
 // received that beginning.
-func (w *writer) resolved(r event.Record, p problem, wasReported bool) note {
+func (w *writer) resolved(r history.Record, p problem, wasReported bool) note {
 	began := p.newest
 	n := w.problem(began, p.nodeWasDown)
 	n.ends = wasReported && n.severity == core.SeverityCritical
@@ -103,7 +103,7 @@ func (w *writer) resolved(r event.Record, p problem, wasReported bool) note {
 }
 
 // beganAt returns a sentence about the beginning of a problem, or "" if that has left the history.
-func (w *writer) beganAt(began event.Record) string {
+func (w *writer) beganAt(began history.Record) string {
 	if began.ID == 0 {
 		return ""
 	}
@@ -111,7 +111,7 @@ func (w *writer) beganAt(began event.Record) string {
 }
 
 // alert reports a problem that a feature has declared.
-func (w *writer) alert(r event.Record, alert event.Alert) note {
+func (w *writer) alert(r history.Record, alert history.Alert) note {
 	n := newNote(alert.Severity, alert.Title)
 	n.service = r.Service
 	n.card = diagnosis.CardID(alert.Kind, cmp.Or(string(r.Service), string(r.Node)))
@@ -124,7 +124,7 @@ func (w *writer) alert(r event.Record, alert event.Alert) note {
 }
 
 // endOfAlert reports the end of such a problem. wasReported is set if the target has received its beginning.
-func (w *writer) endOfAlert(r event.Record, alert event.Alert, began event.Record, wasReported bool) note {
+func (w *writer) endOfAlert(r history.Record, alert history.Alert, began history.Record, wasReported bool) note {
 	n := w.alert(r, alert)
 	n.ends = wasReported && n.severity == core.SeverityCritical
 	n.markAsResolved(n.what + w.beganAt(began))

@@ -6,21 +6,21 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // cause returns why a service was interrupted.
-func (w *writer) cause(o *outage.Outage) event.Cause {
+func (w *writer) cause(o *outage.Outage) history.Cause {
 	return o.Cause(diagnosis.WasShutDown(&w.State, o.Loss.Node, o.First.At))
 }
 
 // runsAgain reports that a service runs again, or for the first time. first is the event with which users lost
 // the service. knowsFirst is set if the target has received that event. blackout is the one in which the holder was lost, or nil.
-func (w *writer) runsAgain(o *outage.Outage, first event.Record, knowsFirst bool, blackout *outage.Outage) note {
+func (w *writer) runsAgain(o *outage.Outage, first history.Record, knowsFirst bool, blackout *outage.Outage) note {
 	answer := o.End
 	name := w.name(o.Service)
 	holder := cmp.Or(answer.To, answer.Node)
@@ -50,13 +50,13 @@ func (w *writer) runsAgain(o *outage.Outage, first event.Record, knowsFirst bool
 		n.what = fmt.Sprintf("%s is running again on %s. It was down for %s from %s%s.", name, holder, phrase.Spelled.Format(took), w.clock(first.Wall), cause.Clause())
 	case hasMoved:
 		n.title = fmt.Sprintf("%s moved to %s", name, holder)
-		n.what = fmt.Sprintf("%s in %s%s.", event.Moved(name, answer.From, holder), phrase.Spelled.Format(took), cause.Clause())
+		n.what = fmt.Sprintf("%s in %s%s.", history.Moved(name, answer.From, holder), phrase.Spelled.Format(took), cause.Clause())
 	case isFirstRun || (o.Started && o.GoesAsOrdered()):
 		n.title = fmt.Sprintf("%s started on %s", name, holder)
 		n.what = fmt.Sprintf("%s was started on %s.", name, holder)
 	default:
 		n.title = fmt.Sprintf("%s restarted on %s", name, holder)
-		n.what = fmt.Sprintf("%s in %s%s.", event.Moved(name, holder, holder), phrase.Spelled.Format(took), cause.Clause())
+		n.what = fmt.Sprintf("%s in %s%s.", history.Moved(name, holder, holder), phrase.Spelled.Format(took), cause.Clause())
 	}
 	if !isFirstRun {
 		n.what += w.ownStart(answer)
@@ -92,7 +92,7 @@ func isFirstRun(o *outage.Outage) bool { return o.End.To != "" && o.End.From == 
 
 // ownStart returns a sentence about the part of an outage in which the container ran but the service did not
 // respond yet. It returns "" for less than a second.
-func (w *writer) ownStart(r event.Record) string {
+func (w *writer) ownStart(r history.Record) string {
 	if r.Phases == nil || r.Phases.Probe < time.Second {
 		return ""
 	}
@@ -142,7 +142,7 @@ func (w *writer) describeDown(o *outage.Outage, title string) note {
 }
 
 // addAdvice adds the advice from the card of a service that is down.
-func (w *writer) addAdvice(n *note, o *outage.Outage, cause event.Cause) {
+func (w *writer) addAdvice(n *note, o *outage.Outage, cause history.Cause) {
 	card, hasCard := w.status().CardOf(o.Service)
 	grant := w.Services[o.Service].Grant
 	switch {
@@ -154,7 +154,7 @@ func (w *writer) addAdvice(n *note, o *outage.Outage, cause event.Cause) {
 		n.advice = []string{card.Text, waitForNext}
 	case card.Wait:
 		n.advice = []string{"keepone keeps trying. `keepone history` shows every attempt."}
-		if cause.Kind != event.CauseFailure { // otherwise the note names the failure already
+		if cause.Kind != history.CauseFailure { // otherwise the note names the failure already
 			n.detail = o.Failure.Reason
 		}
 	case w.Maintenance.On:
@@ -180,7 +180,7 @@ func (w *writer) stopped(o *outage.Outage) note {
 }
 
 // withoutQuorum reports an outage for lack of a quorum, after it has ended. away lists the nodes whose return ended it.
-func (w *writer) withoutQuorum(r event.Record, away []string) note {
+func (w *writer) withoutQuorum(r history.Record, away []string) note {
 	name := w.name(r.Service)
 	took := phrase.Spelled.Format(r.Phases.Total())
 	n := note{
@@ -188,11 +188,11 @@ func (w *writer) withoutQuorum(r event.Record, away []string) note {
 		severity: core.SeverityWarning,
 		audience: core.SeverityCritical,
 		title:    name + " is running again",
-		what:     fmt.Sprintf("%s. It is running again on %s.%s", event.WithoutQuorum(name, took), r.Node, w.ownStart(r)),
+		what:     fmt.Sprintf("%s. It is running again on %s.%s", history.WithoutQuorum(name, took), r.Node, w.ownStart(r)),
 		advice:   []string{"Find out why so many nodes were off or disconnected at the same time."},
 	}
-	if r.What == event.PauseEnded {
-		n.what = fmt.Sprintf("%s. It continues on %s without a restart.", event.Paused(name, took), r.Node)
+	if r.What == history.PauseEnded {
+		n.what = fmt.Sprintf("%s. It continues on %s without a restart.", history.Paused(name, took), r.Node)
 		n.advice = []string{"Check the network between the nodes, and whether keeponed was running on them."}
 	}
 	if len(away) > 0 {
@@ -205,7 +205,7 @@ func (w *writer) withoutQuorum(r event.Record, away []string) note {
 }
 
 // blackout reports that most nodes were off. back lists the nodes that have returned.
-func (w *writer) blackout(r event.Record, back []string) note {
+func (w *writer) blackout(r history.Record, back []string) note {
 	n := note{
 		severity: core.SeverityWarning,
 		audience: core.SeverityCritical,

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -42,10 +42,10 @@ func (w *writer) clock(t time.Time) string {
 const shortTime = "15:04 MST"
 
 // name returns the service as the subject of a sentence.
-func (w *writer) name(service core.ServiceName) string { return event.Subject(w.Spec, service) }
+func (w *writer) name(service core.ServiceName) string { return history.Subject(w.Spec, service) }
 
 // sentence describes one event.
-func (w *writer) sentence(r event.Record) string { return r.Text(w.name(r.Service)) + "." }
+func (w *writer) sentence(r history.Record) string { return r.Text(w.name(r.Service)) + "." }
 
 // runs reports whether a service runs on a node that is not lost.
 func (w *writer) runs(service core.ServiceName) bool {

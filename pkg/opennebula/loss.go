@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // What State has about the restart of virtual machines. A front-end's next holder continues with it.
@@ -362,9 +362,9 @@ func (l Loss) Facts(machine core.NodeName) *core.EventFacts {
 	case len(l.DownVMs()) > 0:
 		whyDown = l.notStartedYet()
 	}
-	facts := event.VMsRunAgain.Facts()
+	facts := history.VMsRunAgain.Facts()
 	if whyDown != "" {
-		facts = event.VMsStillDown.Facts()
+		facts = history.VMsStillDown.Facts()
 	}
 	facts.Summary, facts.Detail = summary, whyDown
 	facts.Running, _ = l.Counts()

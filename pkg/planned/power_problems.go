@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -148,7 +148,7 @@ func shutdownProblem(s *Shutdown, hasQuorum bool) diagnosis.Finding {
 	}
 	switch {
 	case s.Drill && s.Stops():
-		f.Title = diagnosis.Fact("power drill: the cluster is stopping, as requested by %s", event.Person(s.By))
+		f.Title = diagnosis.Fact("power drill: the cluster is stopping, as requested by %s", history.Person(s.By))
 		f.Steps = []string{"wait: no node is powered off, and keepone then starts everything again"}
 	case s.Drill:
 		f.Title = diagnosis.Fact("power drill: the cluster is starting again")
@@ -156,7 +156,7 @@ func shutdownProblem(s *Shutdown, hasQuorum bool) diagnosis.Finding {
 		f.Title = diagnosis.Fact("%s, so the cluster is shutting down", core.BatteryIsLow)
 		f.Steps = []string{"wait: the cluster starts by itself when the power is back"}
 	case s.Stops():
-		f.Title = diagnosis.Fact("the cluster is shutting down, as requested by %s", event.Person(s.By))
+		f.Title = diagnosis.Fact("the cluster is shutting down, as requested by %s", history.Person(s.By))
 		f.Steps = []string{"wait until the nodes are off. To start the cluster again, power on any node"}
 	case s.Step == StepCharge:
 		f.Title = diagnosis.Fact(waitsForBattery)

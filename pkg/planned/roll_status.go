@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // RollStatus is how far a roll is.
@@ -54,7 +54,7 @@ func addRollProblem(r Roll, list *diagnosis.Problems) {
 	case RollStopping:
 		list.Report(diagnosis.RankNotice, f)
 	default:
-		f.Title = diagnosis.Fact("a roll of %s is at %s", event.Person(r.By), headline)
+		f.Title = diagnosis.Fact("a roll of %s is at %s", history.Person(r.By), headline)
 		f.Effect = "The roll's task on each node: " + r.What()
 		list.Report(diagnosis.RankNotice, f)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // This file contains the phrases about a roll that the history, the status and the commands share.
@@ -91,9 +91,9 @@ func (r Roll) Progress() string {
 func (r Roll) HaltEvent() core.Event {
 	headline, detail := r.progress()
 	if r.Stopping != "" {
-		return event.New(event.RollStopOrdered, headline, detail)
+		return history.New(history.RollStopOrdered, headline, detail)
 	}
-	return event.New(event.RollHalted, headline, detail)
+	return history.New(history.RollHalted, headline, detail)
 }
 
 // progress describes the progress of an active roll, and what it does or waits for.

@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -143,10 +143,10 @@ func missingBackup(spec core.ServiceSpec) diagnosis.Finding {
 func backupFacts(hasFailed bool) *core.EventFacts {
 	if hasFailed {
 		facts := backupAlert.Raised(core.SeverityWarning, "keepone tries again every 15 minutes", "`keepone status` shows the age of the newest backup")
-		facts.What = core.What(event.BackupFailed)
+		facts.What = core.What(history.BackupFailed)
 		return facts
 	}
 	facts := backupAlert.Over(core.SeverityWarning)
-	facts.What = core.What(event.BackupWorks)
+	facts.What = core.What(history.BackupWorks)
 	return facts
 }

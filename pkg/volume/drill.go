@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
@@ -116,9 +116,9 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, request Dri
 		answer.Left = left.Error()
 		outcome += "; the restored volume is not removed: " + answer.Left
 	}
-	facts := event.RestoreDrillPassed.Facts()
+	facts := history.RestoreDrillPassed.Facts()
 	if err != nil || result.Failure != "" {
-		facts = event.RestoreDrillFailed.Facts()
+		facts = history.RestoreDrillFailed.Facts()
 	}
 	facts.By = by
 	s.AddEvent(daemon, core.AddEvent{

@@ -15,9 +15,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // notOnWebPage is the end of the message that refuses an action which the web page must not start, whatever

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	history "github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // eventFacts checks that each new event means the same with and without its facts. It finds a writer that gives no facts or

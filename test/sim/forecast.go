@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // This file stands in for crm_simulate. It runs the model of the scheduler on a copy of what the DC knows, and lets every

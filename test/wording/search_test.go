@@ -16,7 +16,7 @@ var searches = []string{
 
 // readOtherText maps the files and folders that may search for words to what they read. None of that is a message for people that keepone has worded.
 var readOtherText = map[string]string{
-	"pkg/operate/event/author.go": "the stored name of a request's author",
+	"pkg/history/author.go": "the stored name of a request's author",
 
 	"cmd/keepone-notify/mail.go":        "errors of the mail library and of SMTP servers",
 	"fencing/fence_keepone/corosync.go": "the output of corosync-cmapctl",

@@ -16,7 +16,7 @@ import (
 const root = "../.."
 
 // storedForms is the one file that may read the reasons of events, because they are a stored format.
-const storedForms = "pkg/operate/event/decode.go"
+const storedForms = "pkg/history/decode.go"
 
 // sourceFile is a Go file of the product.
 type sourceFile struct {

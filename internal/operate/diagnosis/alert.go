@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -24,14 +24,14 @@ type Alert struct {
 // Raised returns the facts of the event with which the problem begins or changes.
 func (a Alert) Raised(severity core.Severity, steps ...string) *core.EventFacts {
 	facts := a.Over(severity)
-	facts.What = core.What(event.AlertRaised)
+	facts.What = core.What(history.AlertRaised)
 	facts.Detail = builder{}.sentence(Sentences(steps...))
 	return facts
 }
 
 // Over returns the facts of the event with which a problem of that severity ends.
 func (a Alert) Over(severity core.Severity) *core.EventFacts {
-	return &core.EventFacts{What: core.What(event.AlertOver), Alert: a.Kind, Severity: severity, Summary: a.Title}
+	return &core.EventFacts{What: core.What(history.AlertOver), Alert: a.Kind, Severity: severity, Summary: a.Title}
 }
 
 // Alerts returns the alerts that apply to a status.

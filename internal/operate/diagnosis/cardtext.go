@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // wordProblem fills in a card's texts from the problem that is its cause.
@@ -81,7 +81,7 @@ func (b builder) title(f Finding) string {
 	case name == "":
 		return strings.TrimSuffix(b.sentence(f.Title.clause()), ".")
 	case f.Subject.Kind == SubjectService:
-		return f.Title.withSubject(event.Subject(b.state.Spec, core.ServiceName(name)))
+		return f.Title.withSubject(history.Subject(b.state.Spec, core.ServiceName(name)))
 	case f.Subject.Kind == SubjectResource:
 		return f.Title.withSubject("Resource " + name)
 	default:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 const (
@@ -40,7 +40,7 @@ func (b builder) orderOf(node core.NodeName) core.Request {
 		fencesNode := r.Kind == core.RequestFence && r.Node == node
 		leavesNode := move != nil && move.Request == r.ID && move.From == node
 		concernsNode := fencesNode || (r.Kind == core.RequestFailover && leavesNode)
-		if r.State == core.RequestOpen && concernsNode && event.IsPerson(r.By) {
+		if r.State == core.RequestOpen && concernsNode && history.IsPerson(r.By) {
 			return r
 		}
 	}
@@ -68,8 +68,8 @@ func (b builder) isStuck(node core.NodeName) bool {
 }
 
 // lossOf returns what is known about a lost node.
-func (b builder) lossOf(node core.NodeName) event.Loss {
-	loss, boot := event.Loss{Node: node}, b.state.Nodes[node].BootID
+func (b builder) lossOf(node core.NodeName) history.Loss {
+	loss, boot := history.Loss{Node: node}, b.state.Nodes[node].BootID
 	loss.ShutDown = b.wasShutDown(node)
 	if proof, off := b.state.NodeProof(boot); off {
 		loss.Proof = proof.Kind
@@ -79,13 +79,13 @@ func (b builder) lossOf(node core.NodeName) event.Loss {
 			continue
 		}
 		for _, e := range b.state.History {
-			kind, by, asked := event.Requested(e)
-			ordered := asked && e.Request == f.Request && kind != core.RequestFenceConfirm && kind != core.RequestHostFence && event.IsPerson(by)
+			kind, by, asked := history.Requested(e)
+			ordered := asked && e.Request == f.Request && kind != core.RequestFenceConfirm && kind != core.RequestHostFence && history.IsPerson(by)
 			// A node that was silent before the request has failed on its own.
 			if silent := b.state.Nodes[node].LastHeartbeat; ordered && (silent == 0 || e.At.Sub(silent) < b.state.Spec.Timing.Down) {
 				loss.OrderedBy = by
 			}
-			loss.PoweredOff = loss.PoweredOff || e.Fence == f.ID && event.OrdersPowerOff(e)
+			loss.PoweredOff = loss.PoweredOff || e.Fence == f.ID && history.OrdersPowerOff(e)
 		}
 	}
 	return loss
@@ -148,7 +148,7 @@ func (b builder) wordLoss(c *Card, s Status) {
 }
 
 // lossVariant returns a key that is equal for nodes that were lost in the same way.
-func lossVariant(loss event.Loss) string {
+func lossVariant(loss history.Loss) string {
 	loss.Node = ""
 	return loss.String()
 }
@@ -198,12 +198,12 @@ func (b builder) wordFence(c *Card, s Status) {
 func orderText(r core.Request) string {
 	what := "Failover"
 	switch {
-	case event.IsDrill(r.By):
+	case history.IsDrill(r.By):
 		what = "Drill"
 	case r.Kind == core.RequestFence:
 		what = "Fence of " + string(r.Node)
 	}
-	return what + " requested by " + event.Person(r.By)
+	return what + " requested by " + history.Person(r.By)
 }
 
 // thenText returns a sentence about where services start after the fence.

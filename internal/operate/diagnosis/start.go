@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // LastStart describes the most recent start of a running service, divided into keepone's time and the service's
@@ -28,7 +28,7 @@ func (b builder) addStart(svc *Service) {
 		return
 	}
 	for _, e := range slices.Backward(b.state.History) {
-		if e.Service == name && e.Phases != nil && event.Answers(e) {
+		if e.Service == name && e.Phases != nil && history.Answers(e) {
 			svc.LastStart = &LastStart{
 				Event: e.ID, Kind: string(e.Kind), At: e.Wall.UTC(),
 				Keepone: Seconds(e.Phases.Total() - e.Phases.Probe), Service: Seconds(e.Phases.Probe),

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // serviceCondition is the current state of a service.
@@ -163,7 +163,7 @@ func (b builder) lastFailure(svc core.Service) string {
 	}
 	f := failures[len(failures)-1]
 	for _, e := range slices.Backward(b.state.History) {
-		if e.Service == svc.Name && event.Answers(e) {
+		if e.Service == svc.Name && history.Answers(e) {
 			if e.At > f.At {
 				return ""
 			}
@@ -192,7 +192,7 @@ func (b builder) downSince(svc core.Service, state string) (since core.Time, dow
 			earlier(f.Ordered)
 		}
 	}
-	outages := outage.Derive(&b.state, event.DecodeAll(b.state.History))
+	outages := outage.Derive(&b.state, history.DecodeAll(b.state.History))
 	o := outages.Interruption(svc.Name)
 	if o == nil || o.IsSuspected() {
 		return since, down
@@ -220,7 +220,7 @@ func (b builder) downSince(svc core.Service, state string) (since core.Time, dow
 // lastAnsweredEpoch returns the epoch in which a service last began to respond. It returns false if that has left the history.
 func (b builder) lastAnsweredEpoch(service core.ServiceName) (core.Epoch, bool) {
 	for _, e := range slices.Backward(b.state.History) {
-		if e.Service == service && event.Answers(e) {
+		if e.Service == service && history.Answers(e) {
 			return e.Epoch, true
 		}
 	}

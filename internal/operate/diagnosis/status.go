@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -218,7 +218,7 @@ func NewStatus(snapshot op.Snapshot, features []Feature) Status {
 		Features: features,
 	}
 	if m := b.state.Maintenance; m.On {
-		s.Maintenance = &Maintenance{Until: b.clock.Text(m.End), Reason: m.Reason, ForShutdown: event.PlanOf(m.Reason) == event.PlanPower}
+		s.Maintenance = &Maintenance{Until: b.clock.Text(m.End), Reason: m.Reason, ForShutdown: history.PlanOf(m.Reason) == history.PlanPower}
 	}
 	for _, name := range b.state.NodeNames() {
 		node := b.node(b.state.Nodes[name])
@@ -354,7 +354,7 @@ func (b builder) service(svc core.Service) Service {
 		out.Cache = b.cache(svc.Grant.Node, svc.Name)
 		out.HolderSilent = b.facts.View.Nodes[svc.Grant.Node].Live != core.LiveOnline
 	}
-	out.Subject = event.Subject(b.state.Spec, svc.Name)
+	out.Subject = history.Subject(b.state.Spec, svc.Name)
 	if since, stopped := b.stoppedByGuard(svc); stopped {
 		out.Since, out.DownSince = since, since
 	} else if since, down := b.downSince(svc, out.State); down {

@@ -18,10 +18,10 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // Settle is how long after its start OpenNebula may still correct the state of a host or VM. Hosts
@@ -172,7 +172,7 @@ func Events(orders []Finding, service core.ServiceName, holder core.NodeName, by
 // describeOrders returns the reason and the facts of the event about orders that differ only in their VMs.
 func describeOrders(group []Finding) (string, *core.EventFacts) {
 	first := group[0]
-	facts := event.RepairOrdered.Facts()
+	facts := history.RepairOrdered.Facts()
 	if first.VM == opennebula.NoVM {
 		facts.Command = first.Command
 		return fmt.Sprintf("%s: host %s was %s", first.Command, first.Host, first.State), facts
@@ -194,7 +194,7 @@ func describeOrders(group []Finding) (string, *core.EventFacts) {
 // Ordered returns when keepone last ran a command, or the zero time.
 func (f Facts) Ordered(command string) time.Time {
 	for _, e := range slices.Backward(f.State.History) {
-		if e.Kind == core.EventRepair && event.Decode(e).RanCommand(command) {
+		if e.Kind == core.EventRepair && history.Decode(e).RanCommand(command) {
 			return f.wall(e.At)
 		}
 	}

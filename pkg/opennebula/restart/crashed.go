@@ -10,10 +10,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // This file restarts the VMs of opennebula.CrashedVMs. Such a VM gets the same commands as one whose host has rebooted, with
@@ -229,7 +229,7 @@ func (s *inventory) crashReport(crashes []opennebula.Crash) *core.Event {
 	} else {
 		headline += ", and keepone leaves " + them + " off because of restart_crashed = false"
 	}
-	facts := event.VMsCrashed.Facts()
+	facts := history.VMsCrashed.Facts()
 	facts.Summary = core.Truncate(terminal.Printable(headline), core.MaxText/2)
 	facts.Detail = opennebula.CrashAdvice(crashes[0])
 	return &core.Event{Kind: core.EventCrash, Reason: facts.Summary, Facts: facts}

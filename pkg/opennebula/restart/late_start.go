@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // This file watches the hosts that VMs have left after a failed start. libvirt may still execute a start whose client has exited,
@@ -201,7 +201,7 @@ func (r *Restarter) destroyLateCopy(ctx context.Context, d departure) error {
 	if running := askHypervisor(ctx, r.Machines, d.route()).domains; running.Has(d.VM) {
 		return fmt.Errorf("the second copy still runs. Run `virsh destroy one-%d` there", d.VM)
 	}
-	facts := event.VMsCrashed.Facts()
+	facts := history.VMsCrashed.Facts()
 	headline := fmt.Sprintf("VM %d started on %s after it had moved to %s, and keepone has destroyed that second copy", d.VM, d.Host, details.Last().Host)
 	facts.Summary = core.Truncate(terminal.Printable(headline), core.MaxText/2)
 	facts.Detail = "check the file systems of the VM, because both copies may have written to them"

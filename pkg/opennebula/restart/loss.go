@@ -11,9 +11,9 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // This file finds the lost machines, and stores their rows.
@@ -272,7 +272,7 @@ func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error
 		c.EventKind = core.EventGuests
 		c.Node = name
 		c.Reason = fmt.Sprintf("%s is heard again without a reboot, and its VMs were not touched", name)
-		c.Facts = event.VMsUntouched.Facts()
+		c.Facts = history.VMsUntouched.Facts()
 	case isDue:
 		c.EventKind = core.EventGuests
 		c.Node = name

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 var untilReady = oned.StartWait{Time: 10 * time.Minute, ForReady: true}
@@ -44,7 +44,7 @@ func TestLowerPrioritiesWaitForATime(t *testing.T) {
 		w.wantStarted(app, true)
 		state, _ := w.Watch()
 		for _, e := range state.History {
-			if event.Decode(e).What == event.VMsStillDown {
+			if history.Decode(e).What == history.VMsStillDown {
 				t.Errorf("an intended wait is reported: %s", e.Reason)
 			}
 		}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // These tests run the whole loop in a world. n1 is the node that is lost.
@@ -191,7 +191,7 @@ func TestVMThatDoesNotStartStaysNamedUntilItRuns(t *testing.T) {
 				}
 				w.change(time.Minute, func() { resolve(w, vm) })
 				state, _ := w.Watch()
-				if last := state.History[len(state.History)-1]; w.row().IsUnfinished() || event.Decode(last).What == event.VMsStillDown {
+				if last := state.History[len(state.History)-1]; w.row().IsUnfinished() || history.Decode(last).What == history.VMsStillDown {
 					t.Errorf("%+v, and the last event is %q", w.row(), last.Reason)
 				}
 			})

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/storage/dmcache"
@@ -297,7 +297,7 @@ func (e *examination) nextHolders() {
 func (e *examination) drill() {
 	text := "none in the history: rehearse a failover with `keepone drill`"
 	if last, ok := e.state.LastDrill(); ok {
-		kind, by, _ := event.Requested(last)
+		kind, by, _ := history.Requested(last)
 		text = fmt.Sprintf("%.0f days ago: %s requested by %s", e.facts.Now.Sub(last.At).Hours()/24, kind, by)
 	}
 	e.add("", "last drill", "", text)

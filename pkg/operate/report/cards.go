@@ -7,7 +7,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 func printCards(p *terminal.Printer, s diagnosis.Status, l layout) {
@@ -52,7 +52,7 @@ func printCard(p *terminal.Printer, c diagnosis.Card, short, details bool) {
 	case c.Muted != nil:
 		mark = "-"
 		short = short || !details
-		title = fmt.Sprintf("%s. Muted by %s until %s.", c.Title, event.Person(c.Muted.By), shortTime(c.Muted.Until))
+		title = fmt.Sprintf("%s. Muted by %s until %s.", c.Title, history.Person(c.Muted.By), shortTime(c.Muted.Until))
 	case c.Severity == core.SeverityInfo:
 		mark = "-"
 	case c.Wait && !c.StepsSayWait:

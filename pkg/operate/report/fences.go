@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -116,7 +116,7 @@ func (b fenceLister) fence(f core.Fence) Fence {
 	for _, p := range f.Proofs {
 		out.Proofs = append(out.Proofs, FenceProof{
 			Kind: string(p.Kind), Scope: string(p.Kind.Scope()), By: p.By, At: b.clock.Text(p.At), Instance: string(p.BootID),
-			Service: string(p.Service), Epoch: uint64(p.Epoch), Reading: p.Reading, Meaning: event.ProofMeaning(p.Kind),
+			Service: string(p.Service), Epoch: uint64(p.Epoch), Reading: p.Reading, Meaning: history.ProofMeaning(p.Kind),
 		})
 	}
 	for _, e := range b.state.History {

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/internal/operate/outage"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/history/outage"
 )
 
 // History is the output of `keepone history -o json`, oldest first.
@@ -63,19 +63,19 @@ type Event struct {
 }
 
 // Tone returns whether the event is good or bad news.
-func (e Event) Tone() event.Tone {
+func (e Event) Tone() history.Tone {
 	if e.isBeforeFirstRun && e.Stored.Kind == core.EventBlocked {
-		return event.Neutral
+		return history.Neutral
 	}
-	if e.Stored.Kind == core.EventFailed && event.Decode(e.Stored).What == event.StoppedForShutdown {
-		return event.Neutral
+	if e.Stored.Kind == core.EventFailed && history.Decode(e.Stored).What == history.StoppedForShutdown {
+		return history.Neutral
 	}
-	return event.ToneOf(e.Stored.Kind)
+	return history.ToneOf(e.Stored.Kind)
 }
 
 // Line returns the event as one line of text.
 func (e Event) Line() string {
-	line := event.Line(e.Stored)
+	line := history.Line(e.Stored)
 	if e.blackout != 0 {
 		line += fmt.Sprintf(". Users waited longer, because the outage began without a leader: see event %d", e.blackout)
 	}
@@ -102,10 +102,10 @@ func NewHistory(events []core.Event, service core.ServiceName, limit int) Histor
 	h := History{Schema: diagnosis.Schema, Events: []Event{}}
 	drills := openDrills{}
 	installing := servicesBeingInstalled(events)
-	records := event.DecodeAll(events)
+	records := history.DecodeAll(events)
 	outages := outage.Derive(&core.State{}, records)
 	for i, e := range events {
-		if event.Answers(e) {
+		if history.Answers(e) {
 			delete(installing, e.Service)
 		}
 		r := records[i]
@@ -161,8 +161,8 @@ type openDrills map[uint64]core.Event
 
 // includes reports whether an event belongs to a drill: it has the drill's request, or it is about
 // the drill's service during the drill.
-func (d openDrills) includes(e event.Record) bool {
-	if e.What == event.RequestMade && e.Drill {
+func (d openDrills) includes(e history.Record) bool {
+	if e.What == history.RequestMade && e.Drill {
 		d[e.Request] = e.Event
 		return true
 	}
@@ -197,7 +197,7 @@ func newEvent(e core.Event) Event {
 	return out
 }
 
-var toneColors = map[event.Tone]terminal.Color{event.Bad: terminal.Red, event.Notable: terminal.Yellow, event.Good: terminal.Green}
+var toneColors = map[history.Tone]terminal.Color{history.Bad: terminal.Red, history.Notable: terminal.Yellow, history.Good: terminal.Green}
 
 // HistoryText writes a History as text.
 func HistoryText(w io.Writer, h History, style terminal.Style) error {
@@ -256,7 +256,7 @@ func ExplanationText(w io.Writer, x Explanation, style terminal.Style) error {
 	e, p := x.Event, terminal.Printer{Style: style}
 	p.Wrap("", "", terminal.Bold.Paint(fmt.Sprintf("Event %d, %s", e.ID, e.Stored.Wall.Local().Format("Monday 2006-01-02 15:04:05 MST")))+". "+x.Text+".", 0)
 	if e.Proof != "" {
-		p.Wrap("", "", event.Proof(e.Stored), 0)
+		p.Wrap("", "", history.Proof(e.Stored), 0)
 	}
 	printPhases(&p, e, x.software)
 	if x.Outage != nil {
@@ -273,9 +273,9 @@ func ExplanationText(w io.Writer, x Explanation, style terminal.Style) error {
 
 // outageOf returns the event about the outage without a quorum that ended with a start, or nil.
 func (h History) outageOf(start Event) *Event {
-	records := make([]event.Record, len(h.Events))
+	records := make([]history.Record, len(h.Events))
 	for i, e := range h.Events {
-		records[i] = event.Decode(e.Stored)
+		records[i] = history.Decode(e.Stored)
 	}
 	for _, o := range outage.Derive(&core.State{}, records).Outages {
 		if o.Kind == outage.NoQuorum && o.Answer == start.ID {
@@ -291,7 +291,7 @@ func printPhases(p *terminal.Printer, e Event, software string) {
 		return
 	}
 	p.Line("\nPhases of the %.2f s:", e.Phases.Total)
-	for _, phase := range event.Phases(e.Stored) {
+	for _, phase := range history.Phases(e.Stored) {
 		p.Line("  %-8s %6.2f s  %s", phase.Name, diagnosis.Seconds(phase.Took), terminal.Dim.Paint(phase.About))
 	}
 	if own := e.Phases.Probe; own > 0 && e.Kind != string(core.EventGuests) {

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 var banned = whatif.Placement{Cause: "the constraint ban keeps it off b", Remedy: "`pcs constraint delete ban`"}

@@ -16,8 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 func TestMain(m *testing.M) {

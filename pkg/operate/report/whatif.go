@@ -10,9 +10,9 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // WhatIf is the output of `keepone what-if -o json`: a prediction.
@@ -104,7 +104,7 @@ func NewWhatIf(snapshot op.Snapshot, features []diagnosis.Feature, q whatif.Loss
 	for _, s := range a.Steps {
 		e := s.Event
 		e.Phases = nil // the service's entry contains the phases
-		out.Steps = append(out.Steps, WhatIfStep{diagnosis.Seconds(s.After), string(e.Kind), event.Line(e)})
+		out.Steps = append(out.Steps, WhatIfStep{diagnosis.Seconds(s.After), string(e.Kind), history.Line(e)})
 	}
 	return out, nil
 }

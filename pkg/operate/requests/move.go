@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // This file lets a switchover or a drain wait for the work inside the services that it moves.
@@ -29,7 +29,7 @@ type quiescing struct {
 // refuse the request, and before anything is changed. It returns true if time has passed, so that those checks are outdated.
 // It waits only once.
 func (r Request) Quiesce(ctx context.Context) (hasWaited bool, err error) {
-	isOnBattery := event.PlanOf(r.By) == event.PlanPower
+	isOnBattery := history.PlanOf(r.By) == history.PlanPower
 	if r.Server.Quiesce == nil || r.quiescing == nil || r.quiescing.isDone || isOnBattery {
 		return false, nil
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -67,7 +67,7 @@ func (p *Progress) events(state core.State, r core.Request) {
 		}
 		p.seen = e.ID
 		if answer := e.Kind == core.EventRequest && e.At == r.Closed; !answer { // the result is returned at the end
-			p.say(r.ID, event.Line(e))
+			p.say(r.ID, history.Line(e))
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -32,7 +32,7 @@ func clockOf(e core.Event) string { return e.Wall.Local().Format("15:04") }
 // requestSince returns the newest request of these kinds after an event, as a sentence, or "".
 func requestSince(s core.State, shown uint64, kinds ...core.RequestKind) string {
 	for _, e := range slices.Backward(s.History) {
-		kind, by, _ := event.Requested(e)
+		kind, by, _ := history.Requested(e)
 		if shown == 0 || e.ID <= shown || !slices.Contains(kinds, kind) {
 			continue
 		}
@@ -40,7 +40,7 @@ func requestSince(s core.State, shown uint64, kinds ...core.RequestKind) string 
 			core.RequestDrain: "drained " + string(e.Node), core.RequestUndrain: "undrained " + string(e.Node),
 			core.RequestMaintenance: "started or extended maintenance mode", core.RequestMaintenanceOff: "turned maintenance mode off",
 		}[kind]
-		return fmt.Sprintf("%s %s at %s", event.Person(by), did, clockOf(e))
+		return fmt.Sprintf("%s %s at %s", history.Person(by), did, clockOf(e))
 	}
 	return ""
 }
@@ -60,21 +60,21 @@ func moveSince(s core.State, name core.ServiceName, shown op.Shown) string {
 	}
 	grant := core.Event{}
 	for _, e := range slices.Backward(s.History) {
-		kind, by, asked := event.Requested(e)
+		kind, by, asked := history.Requested(e)
 		drainsOldHolder := kind == core.RequestDrain && e.Node == grant.From && e.Node != ""
 		moves := drainsOldHolder || (e.Service == name && kind != core.RequestHostFence)
 		isGrant := e.Service == name && e.Kind == core.EventGrant
 		switch {
 		case isGrant && grant.ID == 0 && svc.Grant != nil:
 			grant = e
-		case e.Service == name && event.Answers(e) && grant.ID != 0:
+		case e.Service == name && history.Answers(e) && grant.ID != 0:
 			return fmt.Sprintf("keepone moved %s to %s at %s", name, holder, clockOf(grant))
-		case e.Service == name && event.Answers(e) && svc.Grant == nil:
+		case e.Service == name && history.Answers(e) && svc.Grant == nil:
 			return fmt.Sprintf("%s is not running on any node now", name)
 		case asked && moves && grant.ID != 0:
-			return fmt.Sprintf("%s moved %s to %s at %s", event.Person(by), name, holder, clockOf(grant))
+			return fmt.Sprintf("%s moved %s to %s at %s", history.Person(by), name, holder, clockOf(grant))
 		case asked && moves && svc.Grant == nil:
-			return fmt.Sprintf("%s requested a %s of %s at %s", event.Person(by), kind, name, clockOf(e))
+			return fmt.Sprintf("%s requested a %s of %s at %s", history.Person(by), kind, name, clockOf(e))
 		}
 	}
 	return fmt.Sprintf("%s is on %s at epoch %d", name, holder, svc.Epoch)

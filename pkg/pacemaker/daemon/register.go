@@ -18,9 +18,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // Register adds this feature to a daemon.

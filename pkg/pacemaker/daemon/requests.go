@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -78,7 +78,7 @@ type request struct {
 //	fence and others:                 keepone does it, as without Pacemaker.
 func (r request) withPacemaker(ctx context.Context) (op.Answer, error) {
 	isStopOrStart := r.Kind == core.RequestStop || r.Kind == core.RequestStart
-	if isStopOrStart && event.PlanOf(r.By) == event.PlanPower {
+	if isStopOrStart && history.PlanOf(r.By) == history.PlanPower {
 		return r.CommitAndFollow(ctx)
 	}
 	state := r.Server.Cluster.State()

@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // liveScheduler asks Pacemaker's scheduler about the present CIB.

@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 var ban = whatif.Placement{Cause: "a constraint forbids it", Remedy: "`pcs constraint delete ban`"}

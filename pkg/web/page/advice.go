@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -72,7 +72,7 @@ func (v View) Cards() []card {
 		}
 		switch {
 		case c.Muted != nil:
-			out.Urgency, out.Word = "muted", "Muted by "+event.Person(c.Muted.By)+" until "+v.Clock(c.Muted.Until)
+			out.Urgency, out.Word = "muted", "Muted by "+history.Person(c.Muted.By)+" until "+v.Clock(c.Muted.Until)
 		case c.Severity == core.SeverityInfo && (c.StopsCluster || c.ID == planned.KindRoll):
 			out.Urgency, out.Word = urgencyWait, "Planned work"
 			out.Offers = nil

@@ -7,8 +7,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -117,7 +117,7 @@ func lowBattery(t testing.TB) scene {
 	one := c.State.Services["one"]
 	one.Grant, one.Stopped = nil, true
 	c.State.Services["one"] = one
-	c.State.Maintenance = core.Maintenance{On: true, End: at(-168 * time.Hour), Reason: event.PowerActor}
+	c.State.Maintenance = core.Maintenance{On: true, End: at(-168 * time.Hour), Reason: history.PowerActor}
 	order := &planned.Shutdown{Step: planned.StepFlag, Maintenance: true, Services: []core.ServiceName{"one"}}
 	put(t, &c.Snapshot, planned.PowerTable, planned.Key, planned.Power{Order: order})
 	return c

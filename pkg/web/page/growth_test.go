@@ -6,7 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // predict predicts the loss of each node, as an open page needs it every few seconds.

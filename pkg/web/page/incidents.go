@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 const (
@@ -56,7 +56,7 @@ type chart struct {
 
 // bar is a phase as a part of a chart. Start and Length are percentages.
 type bar struct {
-	event.Phase
+	history.Phase
 	Start  string
 	Length string
 }
@@ -125,20 +125,20 @@ var phaseNames = map[string]string{
 }
 
 // phasesOf returns the phases of a downtime. They add up to the time that users waited.
-func (v View) phasesOf(d notify.Downtime) []event.Phase {
+func (v View) phasesOf(d notify.Downtime) []history.Phase {
 	const noticeable = 500 * time.Millisecond
 	found, exists := v.eventWithID(d.Event)
 	if !exists || found.Stored.Phases == nil {
 		return nil
 	}
-	phases := event.Phases(found.Stored)
+	phases := history.Phases(found.Stored)
 	for i := range phases {
 		if phases[i].Name == "probe" && found.Stored.Kind == core.EventGuests { // the VMs wait for it
 			phases[i].Name = "Front-end"
 		}
 		phases[i].Name = cmp.Or(phaseNames[phases[i].Name], phases[i].Name)
 	}
-	before := event.Phase{Name: "Before", Took: time.Duration(d.Seconds*float64(time.Second)) - found.Stored.Phases.Total(), About: "until the last attempt began"}
+	before := history.Phase{Name: "Before", Took: time.Duration(d.Seconds*float64(time.Second)) - found.Stored.Phases.Total(), About: "until the last attempt began"}
 	if d.AtMost {
 		before.Name, before.About = "Blackout", "at most, until the nodes had booted"
 	}
@@ -148,7 +148,7 @@ func (v View) phasesOf(d notify.Downtime) []event.Phase {
 	return phases
 }
 
-func bars(phases []event.Phase) []bar {
+func bars(phases []history.Phase) []bar {
 	const visible = 0.8 // keeps a short phase visible
 	var total time.Duration
 	for _, phase := range phases {

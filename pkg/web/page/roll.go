@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -54,7 +54,7 @@ func (v View) RollTable() *rollTable {
 	if r == nil {
 		return nil
 	}
-	t := &rollTable{By: event.Person(r.By), Command: r.Command, What: "runs this command as root on each node"}
+	t := &rollTable{By: history.Person(r.By), Command: r.Command, What: "runs this command as root on each node"}
 	switch {
 	case r.Upgrade:
 		t.Command, t.What = "", "upgrades the packages of each node"

@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -82,10 +82,10 @@ func (v View) restoreDrillField(service string) field {
 		if e.Stored.Kind != core.EventVolume || e.Service != service {
 			continue
 		}
-		switch event.Decode(e.Stored).What {
-		case event.RestoreDrillPassed:
+		switch history.Decode(e.Stored).What {
+		case history.RestoreDrillPassed:
 			return field{name, "passed " + v.ago(e.At) + " ago", false}
-		case event.RestoreDrillFailed:
+		case history.RestoreDrillFailed:
 			return field{name, "failed " + v.ago(e.At) + " ago", true}
 		}
 	}

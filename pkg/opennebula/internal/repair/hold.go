@@ -10,9 +10,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 const (
@@ -174,7 +174,7 @@ func (r *repair) restVMs(ctx context.Context) error {
 		r.server.AddEvent(ctx, core.AddEvent{
 			EventKind: core.EventRepair, Service: r.service, Node: r.server.Node,
 			Reason: fmt.Sprintf("onevm %s %d: VM %s was waiting for a host according to the older data on the volume, and may have run since", action, vm.ID, vm.Name),
-			Facts:  &core.EventFacts{What: core.What(event.RepairOrdered), Command: fmt.Sprintf("onevm %s", action), VMs: []int{vm.ID}},
+			Facts:  &core.EventFacts{What: core.What(history.RepairOrdered), Command: fmt.Sprintf("onevm %s", action), VMs: []int{vm.ID}},
 		})
 	}
 	return nil

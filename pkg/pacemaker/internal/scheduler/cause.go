@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // question asks whether Pacemaker reaches a goal after some events.

@@ -9,8 +9,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 const restoreVotes = "`systemctl start corosync pacemaker` on the missing nodes. `corosync-quorumtool -s` shows the votes"

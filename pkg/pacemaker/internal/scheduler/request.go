@@ -6,8 +6,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // Request is what an operator wants Pacemaker to do with a service.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
-	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -89,7 +89,7 @@ func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r op
 func (d *Daemon) RequestWithAnswer(ctx context.Context, state *core.State, by string, r op.Request) (op.Answer, error) {
 	if state.Level >= core.LevelPatience {
 		r.Basis = core.RowVersion{Table: planned.PowerTable.Name, Key: planned.Key}
-		if event.PlanOf(by) == event.PlanRoll {
+		if history.PlanOf(by) == history.PlanRoll {
 			r.Basis.Table = planned.RollTable.Name
 		}
 		r.Basis.Version = state.Rows(r.Basis.Table)[planned.Key].Version

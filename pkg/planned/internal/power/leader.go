@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
@@ -73,10 +73,10 @@ func (s *Controller) decide(ctx context.Context, p poll) core.Event {
 	switch {
 	case len(low) == 0 && mayBeTakenBack(p.shutdown):
 		beginStep(p.shutdown, planned.StepCharge, p.now)
-		return event.New(event.PowerRestored, core.PowerIsBack, "the shutdown is cancelled")
+		return history.New(history.PowerRestored, core.PowerIsBack, "the shutdown is cancelled")
 	case len(lowAndOn) > 0 && s.mustShutDown(ctx, p, lowAndOn):
 		beginShutdown(p.row, clock.Now(ctx), p.now)
-		return event.New(event.BatteryLow, core.BatteryIsLow, "the cluster shuts down, and starts again when the power is back")
+		return history.New(history.BatteryLow, core.BatteryIsLow, "the cluster shuts down, and starts again when the power is back")
 	case p.shutdown == nil:
 		return s.leadSleep(ctx, p, lowAndOn)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -26,7 +26,7 @@ import (
 )
 
 // powerActor is the name under which the plan makes its requests.
-const powerActor = event.PowerActor
+const powerActor = history.PowerActor
 
 // Machine is the machine of this node.
 type Machine interface {

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -30,11 +30,11 @@ func (s *Controller) powerOff(ctx context.Context, c requests.Caller, ask planne
 		row := planned.CurrentPower(state)
 		row.Order = &planned.Shutdown{By: s.Actor(c), Drill: ask.Drill, Began: clock.Now(ctx).UTC(), Step: planned.StepHold, Since: s.Cluster.Now()}
 		if ask.Drill {
-			e := event.New(event.ShutdownOrdered, "a drill of the orderly stop begins", "requested by "+s.Actor(c))
+			e := history.New(history.ShutdownOrdered, "a drill of the orderly stop begins", "requested by "+s.Actor(c))
 			e.Facts.Drill = true
 			return putWithEvent(state, row, e)
 		}
-		return putWithEvent(state, row, event.New(event.ShutdownOrdered, "the cluster stops in order", "requested by "+s.Actor(c)))
+		return putWithEvent(state, row, history.New(history.ShutdownOrdered, "the cluster stops in order", "requested by "+s.Actor(c)))
 	})
 }
 
@@ -120,7 +120,7 @@ func (s *Controller) forceStart(ctx context.Context, by string) (text string, er
 			text += ". A UPS reports no mains power, and keepone ignores it until it reports another state. If its battery runs empty before that, the nodes lose their power"
 		}
 		force(&row, state.Spec.Power, s.Cluster.Now())
-		return putWithEvent(state, row, event.New(event.StartOrdered, "the cluster starts", "requested by "+by))
+		return putWithEvent(state, row, history.New(history.StartOrdered, "the cluster starts", "requested by "+by))
 	})
 	return text, err
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -80,7 +80,7 @@ func (s *Controller) leadSleep(ctx context.Context, p poll, low []core.NodeName)
 		a := planned.Evacuation{Node: node, Step: planned.StepFlag, Since: p.now}
 		if evacuation.Prepare(ctx, s.Daemon, p.state, &a).IsDone() {
 			p.row.Asleep = append(p.row.Asleep, a)
-			return core.Event{Node: node, Reason: fmt.Sprintf("%s goes to sleep to save the battery", node), Facts: event.NodeSleeps.Facts()}
+			return core.Event{Node: node, Reason: fmt.Sprintf("%s goes to sleep to save the battery", node), Facts: history.NodeSleeps.Facts()}
 		}
 	}
 	return s.advanceSleepers(ctx, p)
@@ -159,11 +159,11 @@ func (s *Controller) advanceSleepers(ctx context.Context, p poll) core.Event {
 		s.ExpectLoss(ctx, node, 0)
 		p.row.Asleep = slices.Delete(p.row.Asleep, i, i+1)
 		if isMember(p, node) && !daemon.IsOnline(p.state, p.view, node) { // its loss was muted, so nobody knows of it
-			facts := event.NodeNotAwake.Facts()
+			facts := history.NodeNotAwake.Facts()
 			facts.Summary = string(node) + " is down"
 			return core.Event{Node: node, Reason: string(node) + core.IsDownAfterSleep, Facts: facts}
 		}
-		return core.Event{Node: node, Reason: fmt.Sprintf("%s is in use again", node), Facts: event.NodeAwake.Facts()}
+		return core.Event{Node: node, Reason: fmt.Sprintf("%s is in use again", node), Facts: history.NodeAwake.Facts()}
 	}
 	return core.Event{}
 }

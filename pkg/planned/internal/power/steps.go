@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
@@ -163,7 +163,7 @@ func report(o *planned.Shutdown, down string, wall time.Time) core.Event {
 	if guests > 0 {
 		sentences = append(sentences, fmt.Sprintf("Virtual machines that keepone had stopped: %d", guests))
 	}
-	e := event.New(event.ShutdownFinished, headline, strings.Join(append(sentences, o.Notes...), ". "))
+	e := history.New(history.ShutdownFinished, headline, strings.Join(append(sentences, o.Notes...), ". "))
 	e.Facts.Incomplete = down != ""
 	return e
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -42,7 +42,7 @@ func recordReadings(p *planned.Power, spec *core.PowerSpec, readings []reading, 
 		case hadMains && !hasMains:
 			return onBatteryEvent(r)
 		case !hadMains && reportsMains && p.Order == nil:
-			return event.New(event.PowerRestored, core.PowerIsBack, r.name()+" was on battery for "+terminal.Duration(now.Sub(was.Since).Seconds()))
+			return history.New(history.PowerRestored, core.PowerIsBack, r.name()+" was on battery for "+terminal.Duration(now.Sub(was.Since).Seconds()))
 		}
 	}
 	if len(p.UPSes) == 0 {
@@ -57,7 +57,7 @@ func onBatteryEvent(r reading) core.Event {
 	if reserve := r.describe(planned.Power{}).Reserve(); reserve != "" {
 		detail += ". Left in the battery: " + reserve
 	}
-	return event.New(event.OnBattery, core.OnBattery, detail)
+	return history.New(history.OnBattery, core.OnBattery, detail)
 }
 
 // with returns the map with one more entry. m may be nil.

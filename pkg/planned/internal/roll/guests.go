@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
@@ -132,7 +132,7 @@ func (p *poll) recordStaying(ctx context.Context, staying []opennebula.Unmovable
 		p.roll.StoppedVMs[vm.Service] = append(p.roll.StoppedVMs[vm.Service], vm.ID)
 		names = append(names, vm.Name)
 	}
-	p.event = event.New(event.RollStopsVMs, string(p.roll.Node)+" has VMs that can't migrate", "the roll shuts down "+strings.Join(names, ", "))
+	p.event = history.New(history.RollStopsVMs, string(p.roll.Node)+" has VMs that can't migrate", "the roll shuts down "+strings.Join(names, ", "))
 	p.event.Node = p.roll.Node
 	return step.Record()
 }
@@ -146,7 +146,7 @@ func (p *poll) startGuests(ctx context.Context) step.Result {
 		if err := p.handOver(ctx); err != nil {
 			return step.WaitFor(err)
 		}
-		p.event.Facts = event.RollSkipsVMs.Facts()
+		p.event.Facts = history.RollSkipsVMs.Facts()
 		p.event.Facts.Summary = fmt.Sprintf("the roll does not start %s, because the front-end was rolled back", planned.VMsText(p.roll.StoppedIDs()))
 		p.event.Reason = p.event.Facts.Summary + ". `keepone status` says what to do"
 		p.roll.StoppedVMs = nil

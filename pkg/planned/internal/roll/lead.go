@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
@@ -28,7 +28,7 @@ func (c *Controller) newPoll(state *core.State) *poll {
 	return &poll{Controller: c, state: state, now: c.Cluster.Now(), roll: planned.CurrentRoll(state)}
 }
 
-func (p *poll) actor() string { return event.RollActor(p.roll.By) }
+func (p *poll) actor() string { return history.RollActor(p.roll.By) }
 
 // boot returns the current boot of the node whose turn it is.
 func (p *poll) boot() core.BootID { return p.state.Nodes[p.roll.Node].BootID }
@@ -163,11 +163,11 @@ func (p *poll) finishNode() {
 	left := planned.Reorder(p.state, slices.DeleteFunc(r.Left, hasLeft))
 	if len(left) == 0 {
 		r.Left = nil
-		p.event = event.New(event.RollComplete, "the roll is complete", completeText(*r))
+		p.event = history.New(history.RollComplete, "the roll is complete", completeText(*r))
 		r.Ended = p.event.Reason
 		return
 	}
-	p.event = event.New(event.RollNodeDone, string(r.Node)+" is rolled", fmt.Sprintf("%d of %d", len(r.Done), len(r.Done)+len(left)))
+	p.event = history.New(history.RollNodeDone, string(r.Node)+" is rolled", fmt.Sprintf("%d of %d", len(r.Done), len(r.Done)+len(left)))
 	p.event.Node = r.Node
 	r.Evacuation = planned.Evacuation{Node: left[0], Step: planned.StepCheck, Since: p.now}
 	r.Left = left[1:]

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
@@ -25,7 +25,7 @@ func (c *Controller) resumeRoll(ctx context.Context, caller requests.Caller, ask
 		if r.State() != planned.RollHalted {
 			return core.Event{}
 		}
-		e := event.New(event.RollResumed, "the roll is resumed by "+c.Actor(caller), "")
+		e := history.New(history.RollResumed, "the roll is resumed by "+c.Actor(caller), "")
 		rewind(r, state.Nodes[r.Node])
 		r.Halted = ""
 		r.Waits = ""

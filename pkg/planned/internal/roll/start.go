@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -55,7 +55,7 @@ func (c *Controller) startRoll(ctx context.Context, caller requests.Caller, ask 
 		if leaving := daemon.ShuttingDown(state, r.Since); len(leaving) > 0 {
 			return nil, api.Refuse("can't start a roll now: %s is shutting down", leaving[0])
 		}
-		return rowCommand(state, r, event.New(event.RollBegun, "a roll begins", fmt.Sprintf("%s on %d nodes, by %s", whatText(r), r.NodeCount(), r.By)))
+		return rowCommand(state, r, history.New(history.RollBegun, "a roll begins", fmt.Sprintf("%s on %d nodes, by %s", whatText(r), r.NodeCount(), r.By)))
 	})
 	return r, err
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
@@ -114,7 +114,7 @@ func (p *poll) drain(ctx context.Context) step.Result {
 		result = p.leave(ctx)
 	}
 	if result.Interrupted != "" {
-		p.event = event.New(event.RollInterrupts, "the roll has moved the front-end off "+string(p.roll.Node)+" while it was busy", result.Interrupted)
+		p.event = history.New(history.RollInterrupts, "the roll has moved the front-end off "+string(p.roll.Node)+" while it was busy", result.Interrupted)
 		p.event.Node = p.roll.Node
 	}
 	if !result.IsDone() {

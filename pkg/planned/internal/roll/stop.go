@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -23,7 +23,7 @@ func (c *Controller) stopRoll(ctx context.Context, caller requests.Caller, _ str
 			return core.Event{}
 		}
 		r.Stopping = c.Actor(caller)
-		return event.New(event.RollStopOrdered, "the roll is being stopped by "+r.Stopping, "")
+		return history.New(history.RollStopOrdered, "the roll is being stopped by "+r.Stopping, "")
 	})
 }
 
@@ -59,7 +59,7 @@ func (p *poll) windUp(ctx context.Context) {
 	r.Halted = ""
 	r.Ended = p.stoppedText(undone, started)
 	p.event.Reason = r.Ended
-	p.event.Facts = event.RollStopped.Facts()
+	p.event.Facts = history.RollStopped.Facts()
 	p.event.Facts.Summary = p.stoppedHeadline()
 }
 

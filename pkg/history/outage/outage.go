@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // History contains the outages of services, the absences of nodes and the planned work, each in the order in which they began.
@@ -52,8 +52,8 @@ const (
 type Outage struct {
 	Kind    Kind
 	Service core.ServiceName // empty if every service is affected
-	First   event.Record
-	End     event.Record
+	First   history.Record
+	End     history.Record
 
 	// Answer is the ID of the event with which the service responded again after NoQuorum. The phases of that
 	// event cover only the start.
@@ -61,19 +61,19 @@ type Outage struct {
 
 	// The remaining fields describe an Interruption.
 	Drill       bool
-	Started     bool          // it began with the start of a stopped service
-	StoppedBy   string        // the operator whose stop ended it
-	Loss        event.Loss    // Node is empty unless the loss of the holder is the cause
-	Failure     event.Record  // the newest failure of the service itself
-	Blocked     event.Record  // the newest reason why the service can't be started
-	NetworkLost event.Record  // the problem from which the service has moved away
-	ManagerStop event.Record  // Pacemaker's stop of the container, if that came before First
-	order       event.Cause   // who or what ordered it
-	release     event.Record  // the order to release the service because of a problem
-	firstFault  *event.Record // the first sign that it is not going as planned
-	startFault  *event.Record // the first failure on the next holder
-	isGranted   bool          // the service has its next holder
-	confirmed   bool          // see IsSuspected
+	Started     bool            // it began with the start of a stopped service
+	StoppedBy   string          // the operator whose stop ended it
+	Loss        history.Loss    // Node is empty unless the loss of the holder is the cause
+	Failure     history.Record  // the newest failure of the service itself
+	Blocked     history.Record  // the newest reason why the service can't be started
+	NetworkLost history.Record  // the problem from which the service has moved away
+	ManagerStop history.Record  // Pacemaker's stop of the container, if that came before First
+	order       history.Cause   // who or what ordered it
+	release     history.Record  // the order to release the service because of a problem
+	firstFault  *history.Record // the first sign that it is not going as planned
+	startFault  *history.Record // the first failure on the next holder
+	isGranted   bool            // the service has its next holder
+	confirmed   bool            // see IsSuspected
 }
 
 // IsOpen reports whether the outage has not ended.
@@ -86,41 +86,41 @@ func (o *Outage) IsSuspected() bool { return o.Kind == Interruption && !o.confir
 // GoesAsOrdered reports whether the history shows who ordered the interruption, and no sign of a failure.
 func (o *Outage) GoesAsOrdered() bool { return o.isOrdered() && o.firstFault == nil }
 
-func (o *Outage) isOrdered() bool { return o.Started || o.order.Kind != event.CauseUnknown }
+func (o *Outage) isOrdered() bool { return o.Started || o.order.Kind != history.CauseUnknown }
 
 // Cause returns why the service was interrupted. wasShutDown says whether the node in Loss had announced an
 // orderly shutdown, which the history does not record.
-func (o *Outage) Cause(wasShutDown bool) event.Cause {
+func (o *Outage) Cause(wasShutDown bool) history.Cause {
 	loss := o.Loss
 	loss.ShutDown = wasShutDown
 	switch {
-	case o.order.Kind != event.CauseUnknown && loss.Node == "":
+	case o.order.Kind != history.CauseUnknown && loss.Node == "":
 		return o.order
 	case loss.OrderedBy != "":
 		return loss.Cause()
 	case o.End.Kind == core.EventFailover && o.End.Proof == "":
-		return event.Cause{Kind: event.CauseDisconnected, Node: loss.Node}
+		return history.Cause{Kind: history.CauseDisconnected, Node: loss.Node}
 	case loss.Node != "":
 		return loss.Cause()
-	case o.Failure.What == event.LeaseEnded:
-		return event.Cause{Kind: event.CauseNoMajority, Node: o.Failure.Node}
+	case o.Failure.What == history.LeaseEnded:
+		return history.Cause{Kind: history.CauseNoMajority, Node: o.Failure.Node}
 	case o.release.ID != 0:
-		return event.Cause{Kind: event.CauseRelease, Detail: o.release.Reason}
-	case o.Failure.What == event.StoppedForShutdown:
-		return event.Cause{Kind: event.CauseShutdown, Node: o.Failure.Node}
+		return history.Cause{Kind: history.CauseRelease, Detail: o.release.Reason}
+	case o.Failure.What == history.StoppedForShutdown:
+		return history.Cause{Kind: history.CauseShutdown, Node: o.Failure.Node}
 	case o.Failure.ID != 0:
-		return event.Cause{Kind: event.CauseFailure, Detail: o.Failure.Reason}
+		return history.Cause{Kind: history.CauseFailure, Detail: o.Failure.Reason}
 	}
-	return event.Cause{}
+	return history.Cause{}
 }
 
 // Absence is a time in which a node does not respond. If a node boots before a leader has noticed its absence,
 // First and End are the same event.
 type Absence struct {
-	Loss           event.Loss
-	First          event.Record
-	End            event.Record
-	FailedFence    event.Record // the first attempt that failed, unless the node was proven off since
+	Loss           history.Loss
+	First          history.Record
+	End            history.Record
+	FailedFence    history.Record // the first attempt that failed, unless the node was proven off since
 	CausedFailover bool
 }
 

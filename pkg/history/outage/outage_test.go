@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 func ofService(kind core.EventKind, reason string) core.Event {
@@ -55,7 +55,7 @@ func derive(manager core.Manager, events ...core.Event) History {
 		e.Wall = time.Unix(int64(e.ID)*10, 0)
 		s.History = append(s.History, e)
 	}
-	return Derive(&s, event.DecodeAll(s.History))
+	return Derive(&s, history.DecodeAll(s.History))
 }
 
 // describe returns the periods of "one" in seconds, and the cause of its last interruption.

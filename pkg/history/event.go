@@ -1,9 +1,9 @@
-// Package event decodes the events of the history and describes them, for the command line, the progress of
+// Package history decodes the events of the history and describes them, for the command line, the progress of
 // requests, the web page and notifications.
 //
 // Decode turns an event into a Record with typed facts, and programs
 // decide by these facts. The sentences for people are made from a Record, and may be reworded.
-package event
+package history
 
 import (
 	"cmp"

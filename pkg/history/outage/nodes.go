@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
-func (t *tracker) addNodeEvent(r event.Record) {
+func (t *tracker) addNodeEvent(r history.Record) {
 	switch r.State {
 	case core.NodeOnline:
 		t.addReturn(r)
@@ -30,10 +30,10 @@ func (t *tracker) heldBy(node core.NodeName) []core.ServiceName {
 }
 
 // absence returns the open absence of the event's node. If there is none, it begins with this event.
-func (t *tracker) absence(r event.Record) *Absence {
+func (t *tracker) absence(r history.Record) *Absence {
 	a := t.absent[r.Node]
 	if a == nil {
-		a = &Absence{First: r, Loss: event.Loss{Node: r.Node, PoweredOff: t.poweredOff[r.Node], OrderedBy: t.fenceBy[r.Node]}}
+		a = &Absence{First: r, Loss: history.Loss{Node: r.Node, PoweredOff: t.poweredOff[r.Node], OrderedBy: t.fenceBy[r.Node]}}
 		t.absent[r.Node] = a
 		t.Absences = append(t.Absences, a)
 	}
@@ -41,11 +41,11 @@ func (t *tracker) absence(r event.Record) *Absence {
 }
 
 // addLoss handles a node that does not respond. That interrupts the services that it holds.
-func (t *tracker) addLoss(r event.Record) {
+func (t *tracker) addLoss(r history.Record) {
 	a := t.absence(r)
 	a.Loss.Proof = r.Proof
 	if r.State == core.NodeFenced {
-		a.FailedFence = event.Record{}
+		a.FailedFence = history.Record{}
 	}
 	for _, service := range t.heldBy(r.Node) {
 		o := t.interrupt(service, r)
@@ -62,15 +62,15 @@ func (t *tracker) addLoss(r event.Record) {
 }
 
 // addReturn handles a node that responds again, or has booted.
-func (t *tracker) addReturn(r event.Record) {
+func (t *tracker) addReturn(r history.Record) {
 	for _, service := range t.heldBy(r.Node) {
 		o := t.interrupted[service]
 		switch {
-		case r.What == event.NodeBooted && o == nil:
+		case r.What == history.NodeBooted && o == nil:
 			o = t.interrupt(service, r)
 			o.addFault(r)
-			o.Loss = event.Loss{Node: r.Node, Rebooted: true}
-		case r.What == event.NodeBooted:
+			o.Loss = history.Loss{Node: r.Node, Rebooted: true}
+		case r.What == history.NodeBooted:
 			o.Loss.Rebooted = true
 		case o != nil && o.IsSuspected():
 			delete(t.interrupted, service)
@@ -83,12 +83,12 @@ func (t *tracker) addReturn(r event.Record) {
 	delete(t.poweredOff, r.Node)
 }
 
-func (t *tracker) addFenceEvent(r event.Record) {
+func (t *tracker) addFenceEvent(r history.Record) {
 	if by := t.personFencing(r.Node); by != "" {
 		t.fenceBy[r.Node] = by
 	}
-	isPowerOff := r.What == event.PowerOffOrdered
-	hasFailed := r.What == event.FenceFailed
+	isPowerOff := r.What == history.PowerOffOrdered
+	hasFailed := r.What == history.FenceFailed
 	if isPowerOff {
 		t.poweredOff[r.Node] = true
 	}

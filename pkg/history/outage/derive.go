@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // Earlier is an outage that a caller remembers as open. Its first event may have left the history.
@@ -26,7 +26,7 @@ type tracker struct {
 	interrupted map[core.ServiceName]*Outage
 	stopped     map[core.ServiceName]*Outage
 	noNetwork   map[core.ServiceName]*Outage
-	lastAnswer  map[core.ServiceName]event.Record
+	lastAnswer  map[core.ServiceName]history.Record
 	stoppingBy  map[core.ServiceName]string
 
 	absent     map[core.NodeName]*Absence
@@ -37,21 +37,21 @@ type tracker struct {
 
 // request is an open request of an operator or of Pacemaker.
 type request struct {
-	event.Record
+	history.Record
 	// fences is the node that the request has fenced. It is empty if that node was absent already, because the
 	// request is then not the cause of the loss.
 	fences core.NodeName
 }
 
 // Derive returns the outages and absences in a history. records is the decoded history of s.
-func Derive(s *core.State, records []event.Record, earlier ...Earlier) History {
+func Derive(s *core.State, records []history.Record, earlier ...Earlier) History {
 	t := &tracker{
 		manager:     s.Spec.Manager,
 		holders:     initialHolders(s, records),
 		interrupted: map[core.ServiceName]*Outage{},
 		stopped:     map[core.ServiceName]*Outage{},
 		noNetwork:   map[core.ServiceName]*Outage{},
-		lastAnswer:  map[core.ServiceName]event.Record{},
+		lastAnswer:  map[core.ServiceName]history.Record{},
 		stoppingBy:  map[core.ServiceName]string{},
 		absent:      map[core.NodeName]*Absence{},
 		fenceBy:     map[core.NodeName]string{},
@@ -73,7 +73,7 @@ func Derive(s *core.State, records []event.Record, earlier ...Earlier) History {
 
 // initialHolders returns the holder of each service before the first event. The history is bounded, so it often
 // lacks the grant of a service that has run for a long time.
-func initialHolders(s *core.State, records []event.Record) map[core.ServiceName]core.NodeName {
+func initialHolders(s *core.State, records []history.Record) map[core.ServiceName]core.NodeName {
 	holders := map[core.ServiceName]core.NodeName{}
 	for name, svc := range s.Services {
 		if svc.Grant != nil {
@@ -98,7 +98,7 @@ func initialHolders(s *core.State, records []event.Record) map[core.ServiceName]
 // resume opens an outage before the first event. If the history does reach back further, an older event ends this
 // outage, and the real one is found from its own events.
 func (t *tracker) resume(e Earlier) {
-	first := event.Record{Event: core.Event{Service: e.Service, Wall: e.Since}}
+	first := history.Record{Event: core.Event{Service: e.Service, Wall: e.Since}}
 	if e.NoNetwork {
 		first.Node = t.holders[e.Service]
 		t.noNetwork[e.Service] = t.open(NoNetwork, e.Service, first)
@@ -113,29 +113,29 @@ func (t *tracker) resume(e Earlier) {
 	t.interrupted[e.Service] = o
 }
 
-func (t *tracker) add(r event.Record) {
+func (t *tracker) add(r history.Record) {
 	switch {
 	case r.Kind == core.EventNode:
 		t.addNodeEvent(r)
 	case r.Kind == core.EventFence:
 		t.addFenceEvent(r)
-	case r.What == event.RequestMade:
+	case r.What == history.RequestMade:
 		t.addRequest(r)
 		t.addLeave(r)
-	case r.What == event.RequestAnswered:
+	case r.What == history.RequestAnswered:
 		t.closeRequest(r)
 		t.addLeave(r)
 	case r.IsAboutNetwork():
 		t.addNetworkEvent(r)
-	case event.Answers(r.Event):
+	case history.Answers(r.Event):
 		t.addAnswer(r)
-	case event.Interrupts(r.Event):
+	case history.Interrupts(r.Event):
 		t.addInterruption(r)
 	case r.Kind == core.EventPromoted:
 		t.addPromotion(r)
 	case r.Kind == core.EventOutage:
 		o := t.addEnded(NoQuorum, r.Service, r)
-		if answer := t.lastAnswer[r.Service]; answer.Epoch == r.Epoch && r.What != event.PauseEnded {
+		if answer := t.lastAnswer[r.Service]; answer.Epoch == r.Epoch && r.What != history.PauseEnded {
 			o.Answer = answer.ID
 		}
 	case r.Kind == core.EventBlackout:
@@ -151,28 +151,28 @@ func (t *tracker) add(r event.Record) {
 }
 
 // open adds an outage that begins with an event.
-func (t *tracker) open(kind Kind, service core.ServiceName, first event.Record) *Outage {
+func (t *tracker) open(kind Kind, service core.ServiceName, first history.Record) *Outage {
 	o := &Outage{Kind: kind, Service: service, First: first}
 	t.Outages = append(t.Outages, o)
 	return o
 }
 
 // addEnded adds an outage that one event describes completely.
-func (t *tracker) addEnded(kind Kind, service core.ServiceName, r event.Record) *Outage {
+func (t *tracker) addEnded(kind Kind, service core.ServiceName, r history.Record) *Outage {
 	o := t.open(kind, service, r)
 	o.End = r
 	return o
 }
 
 // end ends the open outage of the event's service, if there is one.
-func end(open map[core.ServiceName]*Outage, r event.Record) {
+func end(open map[core.ServiceName]*Outage, r history.Record) {
 	if o := open[r.Service]; o != nil {
 		o.End = r
 		delete(open, r.Service)
 	}
 }
 
-func (t *tracker) addRequest(r event.Record) {
+func (t *tracker) addRequest(r history.Record) {
 	added := request{Record: r}
 	switch r.RequestKind {
 	case core.RequestFence:
@@ -190,7 +190,7 @@ func (t *tracker) addRequest(r event.Record) {
 	t.requests = append(t.requests, added)
 }
 
-func (t *tracker) closeRequest(answer event.Record) {
+func (t *tracker) closeRequest(answer history.Record) {
 	t.requests = slices.DeleteFunc(t.requests, func(r request) bool { return r.Request == answer.Request })
 	if answer.RequestKind != core.RequestStop {
 		return

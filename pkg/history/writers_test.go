@@ -1,4 +1,4 @@
-package event
+package history
 
 // The tests in this file fail if the writer of a reason is reworded and the decoder is not.
 
@@ -26,7 +26,7 @@ var (
 // scenarioEvents returns the events in the expected logs of all scenarios. The real writers have produced them.
 func scenarioEvents(t *testing.T) []core.Event {
 	t.Helper()
-	files, err := filepath.Glob("../../../test/scenario/*.txtar")
+	files, err := filepath.Glob("../../test/scenario/*.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,9 +67,9 @@ func TestEventsOfScenariosAreKnown(t *testing.T) {
 func productStrings(t *testing.T) string {
 	t.Helper()
 	var all strings.Builder
-	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
 		isProduct := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go")
-		if err != nil || !isProduct || filepath.Dir(path) == "../../operate/event" {
+		if err != nil || !isProduct || filepath.Dir(path) == "." {
 			return err
 		}
 		source, err := os.ReadFile(path)

@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // managerReaction is how long after a node's last heartbeat Pacemaker may stop a service because of that loss.
 const managerReaction = 30 * time.Second
 
 // isManagerStop reports whether Pacemaker has stopped the container, and has left the volume mapped.
-func isManagerStop(r event.Record) bool { return r.Kind == core.EventPromoted && r.Phases == nil }
+func isManagerStop(r history.Record) bool { return r.Kind == core.EventPromoted && r.Phases == nil }
 
 // attributeManagerStops counts a stop by Pacemaker as a failure if another node was lost just before. Pacemaker gives no
 // reason for a stop, and stops everything when corosync loses its quorum.
@@ -22,7 +22,7 @@ func (t *tracker) attributeManagerStops() {
 	}
 	for _, o := range t.Outages {
 		isStop := isManagerStop(o.First) || (o.Kind == Interruption && o.First.Kind == core.EventVacated)
-		isRequested := o.StoppedBy != "" || (o.isOrdered() && o.order.Kind != event.CauseManager)
+		isRequested := o.StoppedBy != "" || (o.isOrdered() && o.order.Kind != history.CauseManager)
 		if isStop && !isRequested && slices.ContainsFunc(t.Absences, func(a *Absence) bool { return a.precedes(o.First) }) {
 			o.firstFault = &o.First
 		}
@@ -30,7 +30,7 @@ func (t *tracker) attributeManagerStops() {
 }
 
 // precedes reports whether the absence began just before an event on another node, and lasted until then.
-func (a *Absence) precedes(r event.Record) bool {
+func (a *Absence) precedes(r history.Record) bool {
 	heard, _ := a.LastHeartbeat()
 	hasLasted := a.IsOpen() || a.End.ID > r.ID
 	isRecent := heard <= r.At && r.At.Sub(heard) < managerReaction

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // Period is a part of an outage that is either planned or not. Its times are wall clocks, because cluster time
@@ -62,7 +62,7 @@ func (o *Outage) periods() []Period {
 	return []Period{o.period(o.First, *fault, true), o.period(*fault, o.End, false)}
 }
 
-func (o *Outage) period(first, end event.Record, planned bool) Period {
+func (o *Outage) period(first, end history.Record, planned bool) Period {
 	p := Period{Kind: o.Kind, From: first.Wall, To: end.Wall, Planned: planned, EndEvent: end.ID, firstEvent: first.ID}
 	// The phases may reach back before the first event: those of a failover begin at the last heartbeat.
 	if end.Phases != nil {

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 // interrupt returns the open interruption of a service. If there is none, it begins with this event.
-func (t *tracker) interrupt(service core.ServiceName, r event.Record) *Outage {
+func (t *tracker) interrupt(service core.ServiceName, r history.Record) *Outage {
 	o := t.interrupted[service]
 	if o == nil {
 		o = t.open(Interruption, service, r)
@@ -21,7 +21,7 @@ func (t *tracker) interrupt(service core.ServiceName, r event.Record) *Outage {
 }
 
 // confirm is interrupt for an event about the service itself.
-func (t *tracker) confirm(r event.Record) *Outage {
+func (t *tracker) confirm(r history.Record) *Outage {
 	o := t.interrupt(r.Service, r)
 	if stop := t.stopped[r.Service]; stop != nil && isManagerStop(stop.First) {
 		o.ManagerStop = stop.First
@@ -32,14 +32,14 @@ func (t *tracker) confirm(r event.Record) *Outage {
 }
 
 // addFault records a sign that the interruption is not going as planned.
-func (o *Outage) addFault(r event.Record) {
+func (o *Outage) addFault(r history.Record) {
 	if o.firstFault == nil {
 		o.firstFault = &r
 	}
 }
 
 // addInterruption handles an event after which the service does not respond.
-func (t *tracker) addInterruption(r event.Record) {
+func (t *tracker) addInterruption(r history.Record) {
 	o := t.confirm(r)
 	isFirst := o.First.ID == r.ID
 	switch r.Kind {
@@ -59,8 +59,8 @@ func (t *tracker) addInterruption(r event.Record) {
 			o.addFault(r)
 		}
 	case core.EventFailed, core.EventContained:
-		if isFirst && r.What == event.StoppedForShutdown {
-			o.order = event.Cause{Kind: event.CauseShutdown, Node: r.Node}
+		if isFirst && r.What == history.StoppedForShutdown {
+			o.order = history.Cause{Kind: history.CauseShutdown, Node: r.Node}
 			return
 		}
 		o.Failure = r
@@ -75,7 +75,7 @@ func (t *tracker) addInterruption(r event.Record) {
 		t.addRelease(o, r)
 	case core.EventRestart:
 		if asked, isRequested := t.findRequest(r.Service, core.RequestRestart); isRequested && asked.Request == r.Request {
-			o.order = event.Cause{Kind: event.CauseRequest, By: asked.By}
+			o.order = history.Cause{Kind: history.CauseRequest, By: asked.By}
 		}
 	case core.EventVacated:
 		if _, isStopping := t.stoppingBy[r.Service]; isStopping {
@@ -86,10 +86,10 @@ func (t *tracker) addInterruption(r event.Record) {
 
 // addBlackout records a blackout. If a holder had shut down before it, that was not a planned move: the other nodes
 // have shut down too, as they do when a UPS runs low.
-func (t *tracker) addBlackout(r event.Record) {
+func (t *tracker) addBlackout(r history.Record) {
 	t.addEnded(Blackout, "", r)
 	for _, o := range t.interrupted {
-		if o.order.Kind == event.CauseShutdown {
+		if o.order.Kind == history.CauseShutdown {
 			o.addFault(o.First)
 		}
 	}
@@ -100,7 +100,7 @@ func (t *tracker) addBlackout(r event.Record) {
 const briefBlock = 30 * time.Second
 
 // wasOnlyBlockedBriefly reports whether a short block is the only fault before a grant.
-func (o *Outage) wasOnlyBlockedBriefly(grant event.Record) bool {
+func (o *Outage) wasOnlyBlockedBriefly(grant history.Record) bool {
 	if o.firstFault == nil || o.firstFault.Kind != core.EventBlocked {
 		return false
 	}
@@ -109,40 +109,40 @@ func (o *Outage) wasOnlyBlockedBriefly(grant event.Record) bool {
 }
 
 // addRelease records why the holder has to release the service. Only a release that begins the interruption is its cause.
-func (t *tracker) addRelease(o *Outage, r event.Record) {
+func (t *tracker) addRelease(o *Outage, r history.Record) {
 	order := t.orderOfRelease(r)
-	if order.Kind == event.CauseUnknown {
+	if order.Kind == history.CauseUnknown {
 		o.addFault(r)
 	}
 	if o.First.ID != r.ID {
 		return
 	}
 	o.order = order
-	if order.Kind == event.CauseUnknown {
+	if order.Kind == history.CauseUnknown {
 		o.release = r
 	}
 }
 
 // orderOfRelease returns who ordered a release. The kind is CauseUnknown if keepone reacted to a problem.
-func (t *tracker) orderOfRelease(r event.Record) event.Cause {
+func (t *tracker) orderOfRelease(r history.Record) history.Cause {
 	asked, isRequested := t.findRequest(r.Service, core.RequestSwitchover, core.RequestStop, core.RequestRollback)
 	switch {
-	case r.What == event.ReleasedForFailure || r.What == event.ReleasedForNetwork:
-		return event.Cause{}
+	case r.What == history.ReleasedForFailure || r.What == history.ReleasedForNetwork:
+		return history.Cause{}
 	case isRequested:
-		return event.Cause{Kind: event.CauseRequest, By: asked.By}
-	case r.What == event.ReleasedForDrain:
-		return event.Cause{Kind: event.CauseDrain, Node: r.Node}
-	case r.What == event.ReleasedForManager:
-		return event.Cause{Kind: event.CauseManager}
-	case r.What == event.ReleasedByOperator: // the request has left the history
-		return event.Cause{Kind: event.CauseRequest, By: "an operator"}
+		return history.Cause{Kind: history.CauseRequest, By: asked.By}
+	case r.What == history.ReleasedForDrain:
+		return history.Cause{Kind: history.CauseDrain, Node: r.Node}
+	case r.What == history.ReleasedForManager:
+		return history.Cause{Kind: history.CauseManager}
+	case r.What == history.ReleasedByOperator: // the request has left the history
+		return history.Cause{Kind: history.CauseRequest, By: "an operator"}
 	}
-	return event.Cause{}
+	return history.Cause{}
 }
 
 // stop ends the outages of a service that an operator has stopped.
-func (t *tracker) stop(r event.Record) {
+func (t *tracker) stop(r history.Record) {
 	o := t.confirm(r)
 	o.StoppedBy = cmp.Or(t.stoppingBy[r.Service], "an operator")
 	end(t.interrupted, r)
@@ -153,7 +153,7 @@ func (t *tracker) stop(r event.Record) {
 
 // addPromotion handles a volume that is mapped without its container. If that was ordered, Pacemaker does not want
 // the container to run yet.
-func (t *tracker) addPromotion(r event.Record) {
+func (t *tracker) addPromotion(r history.Record) {
 	t.holders[r.Service] = r.Node
 	o := t.interrupted[r.Service]
 	wasRunning := o == nil && t.stopped[r.Service] == nil
@@ -165,7 +165,7 @@ func (t *tracker) addPromotion(r event.Record) {
 }
 
 // addAnswer handles an event after which the service responds.
-func (t *tracker) addAnswer(r event.Record) {
+func (t *tracker) addAnswer(r history.Record) {
 	holder := cmp.Or(r.To, r.Node)
 	o := t.confirm(r)
 	if r.Kind == core.EventFailover {
@@ -173,7 +173,7 @@ func (t *tracker) addAnswer(r event.Record) {
 	}
 	o.Loss.Proof = cmp.Or(r.Proof, o.Loss.Proof)
 	if t.manager == core.ManagerPacemaker && !o.isOrdered() && o.firstFault == nil {
-		o.order = event.Cause{Kind: event.CauseManager}
+		o.order = history.Cause{Kind: history.CauseManager}
 	}
 	if lost := t.noNetwork[r.Service]; lost != nil && lost.First.Node != holder {
 		o.NetworkLost = lost.First
@@ -184,7 +184,7 @@ func (t *tracker) addAnswer(r event.Record) {
 	t.lastAnswer[r.Service] = r
 }
 
-func (t *tracker) addFailover(o *Outage, r event.Record) {
+func (t *tracker) addFailover(o *Outage, r history.Record) {
 	o.addFault(o.First)
 	if r.From == "" {
 		return
@@ -195,12 +195,12 @@ func (t *tracker) addFailover(o *Outage, r event.Record) {
 	}
 }
 
-func (t *tracker) addNetworkEvent(r event.Record) {
+func (t *tracker) addNetworkEvent(r history.Record) {
 	lost := t.noNetwork[r.Service]
 	switch {
-	case r.What == event.NetworkLost && lost == nil:
+	case r.What == history.NetworkLost && lost == nil:
 		t.noNetwork[r.Service] = t.open(NoNetwork, r.Service, r)
-	case r.What == event.NetworkRestored && lost != nil && lost.First.Node == r.Node:
+	case r.What == history.NetworkRestored && lost != nil && lost.First.Node == r.Node:
 		end(t.noNetwork, r)
 	}
 }

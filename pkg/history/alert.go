@@ -1,4 +1,4 @@
-package event
+package history
 
 import "github.com/keepone-ha/keepone/pkg/core"
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/history"
 )
 
 func TestStopByPacemakerCountsFromTheStop(t *testing.T) {
@@ -30,7 +30,7 @@ func TestStopByPacemakerCountsFromTheStop(t *testing.T) {
 			c.events[i].ID = uint64(i + 1)
 			c.events[i].Wall = time.Unix(0, int64(c.events[i].At))
 		}
-		history := Derive(&core.State{Spec: core.Spec{Manager: core.ManagerPacemaker}}, event.DecodeAll(c.events))
+		history := Derive(&core.State{Spec: core.Spec{Manager: core.ManagerPacemaker}}, history.DecodeAll(c.events))
 		var total time.Duration
 		for _, p := range history.Periods("one") {
 			if p.Planned == c.isPlanned {
