@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -96,9 +96,9 @@ type daemon struct {
 }
 
 func (d *daemon) serve(t *testing.T) {
-	local := api.NewLocal(slog.New(slog.DiscardHandler))
+	local := rpc.NewLocal(slog.New(slog.DiscardHandler))
 	handle := func(method string, do func(body json.RawMessage) (any, error)) {
-		local.Handle(method, api.AccessChange, func(_ context.Context, _ api.Caller, body json.RawMessage, _ func(any) error) (any, error) {
+		local.Handle(method, rpc.AccessChange, func(_ context.Context, _ rpc.Caller, body json.RawMessage, _ func(any) error) (any, error) {
 			return do(body)
 		})
 	}

@@ -26,7 +26,7 @@ func taint(v reflect.Value) {
 		if !v.IsNil() {
 			taint(v.Elem())
 		}
-	case reflect.Map: // of an op.Extra, whose members are pointers
+	case reflect.Map: // of an api.Extra, whose members are pointers
 		for _, member := range v.Seq2() {
 			taint(member.Elem())
 		}

@@ -62,7 +62,7 @@ func (s *source) fieldComment(of reflect.Type, name string) (comment string) {
 	return comment
 }
 
-// memberComment returns the Go name and the comment of the op.Field with this JSON name. The field must be
+// memberComment returns the Go name and the comment of the api.Field with this JSON name. The field must be
 // declared in the package of its type.
 func (s *source) memberComment(object reflect.Type, name string) (goName, comment string) {
 	for object.Kind() == reflect.Pointer || object.Kind() == reflect.Slice {

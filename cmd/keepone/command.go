@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // commandGroup returns a command that only has subcommands.
@@ -81,7 +81,7 @@ func serviceRequestCommand(c *console.Console, kind core.RequestKind, cmd *cobra
 	var noWait bool
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return runRequest(cmd.Context(), c, op.Request{Kind: kind, Service: core.ServiceName(args[0]), NoWait: noWait})
+		return runRequest(cmd.Context(), c, api.Request{Kind: kind, Service: core.ServiceName(args[0]), NoWait: noWait})
 	}
 	noWaitFlag(cmd, &noWait)
 	return cmd
@@ -102,14 +102,14 @@ func nodeRequestCommand(c *console.Console, kind core.RequestKind, cmd *cobra.Co
 				return err
 			}
 		}
-		return runRequest(cmd.Context(), c, op.Request{Kind: kind, Node: core.NodeName(args[0]), NoWait: noWait})
+		return runRequest(cmd.Context(), c, api.Request{Kind: kind, Node: core.NodeName(args[0]), NoWait: noWait})
 	}
 	noWaitFlag(cmd, &noWait)
 	return cmd
 }
 
 // runRequest commits a request, and prints its progress and its outcome.
-func runRequest(ctx context.Context, c *console.Console, request op.Request) error {
+func runRequest(ctx context.Context, c *console.Console, request api.Request) error {
 	response, err := c.SendRequest(ctx, request)
 	text := terminal.WithFullStop(cmp.Or(response.Text, "as requested"))
 	switch {

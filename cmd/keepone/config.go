@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func configCommand(c *console.Console) *cobra.Command {
@@ -90,22 +90,22 @@ func configDiffCommand(c *console.Console) *cobra.Command {
 }
 
 // checkChanges validates the document in a file, and returns its text and what it would change.
-func checkChanges(ctx context.Context, c *console.Console, path string) (string, op.Changes, error) {
+func checkChanges(ctx context.Context, c *console.Console, path string) (string, api.Changes, error) {
 	text, err := untilInterrupted(ctx, func() (string, error) {
 		text, _, err := c.ReadNewDocument(ctx, path)
 		return text, err
 	})
 	if err != nil {
-		return "", op.Changes{}, err
+		return "", api.Changes{}, err
 	}
-	var changes op.Changes
-	if err := c.Query(ctx, op.MethodConfigCheck, op.Config{Text: text, File: path}, &changes); err != nil {
-		return "", op.Changes{}, err
+	var changes api.Changes
+	if err := c.Query(ctx, api.MethodConfigCheck, api.Config{Text: text, File: path}, &changes); err != nil {
+		return "", api.Changes{}, err
 	}
 	return text, changes, nil
 }
 
-func printChanges(c *console.Console, changes op.Changes) {
+func printChanges(c *console.Console, changes api.Changes) {
 	if len(changes.Lines) == 0 {
 		c.Printf("Nothing changes.\n")
 	}
@@ -138,7 +138,7 @@ func configApplyCommand(c *console.Console) *cobra.Command {
 			return fmt.Errorf("%w: the cluster document stays at version %d", console.ErrRefused, changes.Version)
 		}
 		var have core.Document
-		if len(changes.Lines) == 0 && c.Query(cmd.Context(), op.MethodConfig, struct{}{}, &have) == nil && sameText(have.Text, text) {
+		if len(changes.Lines) == 0 && c.Query(cmd.Context(), api.MethodConfig, struct{}{}, &have) == nil && sameText(have.Text, text) {
 			return nil // not even a comment changes
 		}
 		if len(changes.Lines) > 0 && c.IsTerminal() {
@@ -149,11 +149,11 @@ func configApplyCommand(c *console.Console) *cobra.Command {
 		if expect == 0 {
 			expect = changes.Version // apply only the changes that were shown
 		}
-		version, err := applyDocument(cmd.Context(), c, op.Config{Text: text, File: args[0], Expect: expect})
+		version, err := applyDocument(cmd.Context(), c, api.Config{Text: text, File: args[0], Expect: expect})
 		if err != nil {
 			return err
 		}
-		if console.HasPlainPassword(text) && c.Query(cmd.Context(), op.MethodConfig, struct{}{}, &have) == nil && have.Version == version {
+		if console.HasPlainPassword(text) && c.Query(cmd.Context(), api.MethodConfig, struct{}{}, &have) == nil && have.Version == version {
 			c.SealFile(args[0], text, have.Text)
 		}
 		return nil
@@ -163,9 +163,9 @@ func configApplyCommand(c *console.Console) *cobra.Command {
 }
 
 // applyDocument replaces the cluster document, and returns its new version.
-func applyDocument(ctx context.Context, c *console.Console, request op.Config) (uint64, error) {
-	var applied op.Changes
-	if err := c.CallAndFollow(ctx, op.MethodConfigApply, request, &applied); err != nil {
+func applyDocument(ctx context.Context, c *console.Console, request api.Config) (uint64, error) {
+	var applied api.Changes
+	if err := c.CallAndFollow(ctx, api.MethodConfigApply, request, &applied); err != nil {
 		return 0, err
 	}
 	c.Printf("Done: the cluster document is version %d.\n", applied.Version)
@@ -185,7 +185,7 @@ func configShowCommand(c *console.Console) *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var have core.Document
-		if err := c.Query(cmd.Context(), op.MethodConfig, struct{}{}, &have); err != nil {
+		if err := c.Query(cmd.Context(), api.MethodConfig, struct{}{}, &have); err != nil {
 			return err
 		}
 		if document {

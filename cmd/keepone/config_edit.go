@@ -15,10 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func configEditCommand(c *console.Console) *cobra.Command {
@@ -66,7 +66,7 @@ func editDocument(ctx context.Context, c *console.Console) error {
 		return err
 	}
 	e := documentEdit{c: c, editor: editor}
-	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &e.original); err != nil {
+	if err := c.Query(ctx, api.MethodConfig, struct{}{}, &e.original); err != nil {
 		return err
 	}
 	if config.HasHiddenPasswords(e.original.Text) {
@@ -176,7 +176,7 @@ func (e documentEdit) reviewAndApply(untilTerminated context.Context) (editAgain
 		return true, nil
 	}
 	// With Expect, the cluster also refuses if the document has changed since the review.
-	_, err = applyDocument(ctx, e.c, op.Config{Text: text, File: e.path, Expect: e.original.Version})
+	_, err = applyDocument(ctx, e.c, api.Config{Text: text, File: e.path, Expect: e.original.Version})
 	return false, err
 }
 

@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestConfigCheckIsInterruptible: Ctrl-C stops the command while its input is still open.
@@ -40,10 +40,10 @@ type readOnlyDocumentDaemon struct{}
 
 func (readOnlyDocumentDaemon) Call(_ context.Context, method string, _ any, _ func(json.RawMessage), answer any) error {
 	switch method {
-	case op.MethodConfig:
+	case api.MethodConfig:
 		*answer.(*core.Document) = core.Document{Version: 4, Text: "cluster = \"demo\"\n[[node]]\nname = \"a\"\nlinks = [\"10.0.0.1\"]\n"}
-	case op.MethodConfigCheck:
-		*answer.(*op.Changes) = op.Changes{Version: 4, Lines: []string{"a change"}}
+	case api.MethodConfigCheck:
+		*answer.(*api.Changes) = api.Changes{Version: 4, Lines: []string{"a change"}}
 	default:
 		return errors.New("not served")
 	}

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/drill"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/whatif"
@@ -71,10 +71,10 @@ func runDrill(ctx context.Context, c *console.Console, d whatif.Drill) error {
 	if err := confirmDrill(ctx, c, withVMs(report.DrillText(snapshot, plan), vms, plan.Node), name); err != nil {
 		return err
 	}
-	request := op.Request{Kind: core.RequestFence, Node: plan.Node, Drill: true}
+	request := api.Request{Kind: core.RequestFence, Node: plan.Node, Drill: true}
 	pacemaker := snapshot.State.Spec.Manager == core.ManagerPacemaker // it moves the services of a fenced node without a request
 	if d.Service != "" && !pacemaker {
-		request = op.Request{Kind: core.RequestFailover, Service: d.Service, Drill: true}
+		request = api.Request{Kind: core.RequestFailover, Service: d.Service, Drill: true}
 	}
 	start := time.Now()
 	response, err := c.SendRequest(ctx, request)
@@ -102,7 +102,7 @@ func followDrill(ctx context.Context, c *console.Console, plan whatif.DrillPlan,
 }
 
 // planDrill makes the plan from what the leader sees, like what-if.
-func planDrill(ctx context.Context, c *console.Console, d whatif.Drill) (snapshot op.Snapshot, plan whatif.DrillPlan, err error) {
+func planDrill(ctx context.Context, c *console.Console, d whatif.Drill) (snapshot api.Snapshot, plan whatif.DrillPlan, err error) {
 	d.Ceph = cephSurvey(ctx, c)
 	err = retryUntilSettled(ctx, func() error {
 		if snapshot, err = leaderSnapshot(ctx, c); err == nil {
@@ -132,13 +132,13 @@ func confirmDrill(ctx context.Context, c *console.Console, what, name string) er
 // drilledCluster implements drill.Cluster with keeponed on this node.
 type drilledCluster struct{ c *console.Console }
 
-func (d drilledCluster) Snapshot(ctx context.Context) (op.Snapshot, error) {
+func (d drilledCluster) Snapshot(ctx context.Context) (api.Snapshot, error) {
 	return leaderSnapshot(ctx, d.c)
 }
 
 func (d drilledCluster) PowerOn(ctx context.Context, node core.NodeName) bool {
-	var power op.Powered
-	err := d.c.Query(ctx, op.MethodPower, op.Power{Node: node, On: true}, &power)
+	var power api.Powered
+	err := d.c.Query(ctx, api.MethodPower, api.Power{Node: node, On: true}, &power)
 	return err == nil && power.On
 }
 

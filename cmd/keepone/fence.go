@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -90,8 +90,8 @@ func fenceCheckCommand(c *console.Console) *cobra.Command {
 			"The exit code is 1 if a node or a standalone host can't be fenced, also for lack of a quorum without it.",
 		Example: "keepone fence check",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		var found op.FenceCheck
-		err := c.QueryAllNodes(cmd.Context(), op.MethodFenceCheck, &found)
+		var found api.FenceCheck
+		err := c.QueryAllNodes(cmd.Context(), api.MethodFenceCheck, &found)
 		check := diagnosis.NewFenceCheck(found, c.Views)
 		return result{
 			value: check, problems: check.HasFailed(),

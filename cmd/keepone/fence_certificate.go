@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func acceptCertificateCommand(c *console.Console) *cobra.Command {
@@ -46,7 +46,7 @@ func acceptCertificate(ctx context.Context, c *console.Console, fingerprint stri
 		c.Printf("%s, which fences %s:\n  pinned: %s\n  new:    %s\n", one.Device, terminal.Names(machines, "and"), one.Pinned, one.Fingerprint)
 	}
 	wanted := strings.ToLower(strings.ReplaceAll(fingerprint, ":", "")) // as openssl and browsers print it
-	changed = slices.DeleteFunc(changed, func(one op.ChangedCertificate) bool { return wanted != "" && one.Fingerprint != wanted })
+	changed = slices.DeleteFunc(changed, func(one api.ChangedCertificate) bool { return wanted != "" && one.Fingerprint != wanted })
 	switch {
 	case len(changed) == 0:
 		return fmt.Errorf("%w: no device shows a certificate with that fingerprint", console.ErrRefused)
@@ -57,7 +57,7 @@ func acceptCertificate(ctx context.Context, c *console.Console, fingerprint stri
 		return err
 	}
 	for _, one := range changed {
-		if err := c.CallAndFollow(ctx, op.MethodAcceptCertificate, one, &struct{}{}); err != nil {
+		if err := c.CallAndFollow(ctx, api.MethodAcceptCertificate, one, &struct{}{}); err != nil {
 			return err
 		}
 		c.Printf("Done: the new certificate of %s is pinned.\n", one.Device)

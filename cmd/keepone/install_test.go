@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
@@ -36,14 +36,14 @@ func serveIntroduction(t *testing.T) (netip.AddrPort, pki.Token) {
 		Cluster: "demo", Nodes: []core.NodeSpec{{Name: "n1", Links: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}, {Name: "n2", Links: local}},
 		Services: []core.ServiceSpec{{Name: "one", Network: core.NetworkSpec{Bridge: "no-such-bridge"}}},
 	}
-	mux := api.NewMux(id, nil, slog.New(slog.DiscardHandler))
-	api.ServeJoin(mux, id, func(context.Context, pki.JoinRequest) (string, []netip.Addr, error) { return token.Hash(), local, nil },
+	mux := rpc.NewMux(id, nil, slog.New(slog.DiscardHandler))
+	rpc.ServeJoin(mux, id, func(context.Context, pki.JoinRequest) (string, []netip.Addr, error) { return token.Hash(), local, nil },
 		func(context.Context, pki.JoinRequest, string) (*pki.Introduction, error) {
 			return &pki.Introduction{Name: "n2", Spec: spec, Members: []core.NodeName{"n1"}, Wall: time.Now().Add(-3 * time.Minute)}, nil
 		}, func(context.Context, pki.JoinRequest, string) (pki.Welcome, error) {
-			return pki.Welcome{}, api.Refuse("enough for this test")
+			return pki.Welcome{}, rpc.Refuse("enough for this test")
 		})
-	listener, err := api.Listen(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"))
+	listener, err := rpc.Listen(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,9 +16,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func TestMain(m *testing.M) {
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 type fakeAnswer struct {
 	Lines  []json.RawMessage `json:"lines"`
 	Answer json.RawMessage   `json:"answer"`
-	Error  *api.Error        `json:"error"`
+	Error  *rpc.Error        `json:"error"`
 }
 
 // startFakeDaemon listens on the real socket and answers from a file. It writes the last request of
@@ -41,9 +41,9 @@ func startFakeDaemon(ts *testscript.TestScript, _ bool, args []string) {
 	}
 	run := ts.MkAbs("run")
 	ts.Check(os.MkdirAll(run, 0o755))
-	local := api.NewLocal(slog.New(slog.NewTextHandler(io.Discard, nil)))
+	local := rpc.NewLocal(slog.New(slog.NewTextHandler(io.Discard, nil)))
 	for method, s := range scripts {
-		local.Handle(method, api.AccessRead, func(_ context.Context, _ api.Caller, body json.RawMessage, send func(any) error) (any, error) {
+		local.Handle(method, rpc.AccessRead, func(_ context.Context, _ rpc.Caller, body json.RawMessage, send func(any) error) (any, error) {
 			if err := os.WriteFile(ts.MkAbs("asked-"+method+".json"), body, 0o600); err != nil {
 				return nil, err
 			}
@@ -98,7 +98,7 @@ func TestScripts(t *testing.T) {
 type interruptedDaemon struct{ leave context.CancelFunc }
 
 func (d interruptedDaemon) Call(ctx context.Context, method string, _ any, onLine func(json.RawMessage), _ any) error {
-	if method != op.MethodRequest {
+	if method != api.MethodRequest {
 		return errors.New("not served")
 	}
 	onLine(json.RawMessage(`{"Request": 7, "After": 1500000000, "Text": "told a to stop"}`))
@@ -128,11 +128,11 @@ func TestInterruptLeavesRequestRunning(t *testing.T) {
 type hostileDaemon struct{}
 
 func (hostileDaemon) Call(_ context.Context, method string, _ any, onLine func(json.RawMessage), _ any) error {
-	if method != op.MethodRequest {
+	if method != api.MethodRequest {
 		return errors.New("not served")
 	}
 	onLine(json.RawMessage(`{"Request": 7, "After": 1500000000, "Text": "\u001b[2J\u202egone"}`))
-	return api.Refuse("its BMC says \x1b[2J\u009bgone")
+	return rpc.Refuse("its BMC says \x1b[2J\u009bgone")
 }
 
 func TestAnswersArePrintable(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func maintenanceCommand(c *console.Console) *cobra.Command {
@@ -27,7 +27,7 @@ func maintenanceCommand(c *console.Console) *cobra.Command {
 		if duration <= 0 {
 			return console.WrongUsage(errors.New("maintenance mode needs a duration, such as --for 2h"))
 		}
-		return runRequest(cmd.Context(), c, op.Request{Kind: core.RequestMaintenance, For: duration})
+		return runRequest(cmd.Context(), c, api.Request{Kind: core.RequestMaintenance, For: duration})
 	}
 	durationFlag(on, &duration, "for", 0, "`duration` of maintenance mode, such as 90m, 2h or 1d")
 	off := &cobra.Command{
@@ -37,7 +37,7 @@ func maintenanceCommand(c *console.Console) *cobra.Command {
 		Example: "keepone maintenance off",
 	}
 	off.RunE = func(cmd *cobra.Command, _ []string) error {
-		return runRequest(cmd.Context(), c, op.Request{Kind: core.RequestMaintenanceOff})
+		return runRequest(cmd.Context(), c, api.Request{Kind: core.RequestMaintenanceOff})
 	}
 	return commandGroup("maintenance", "Suspend failover, moves and fencing for a limited time", "keepone maintenance on --for 2h", on, off)
 }
@@ -55,8 +55,8 @@ func upgradeCommand(c *console.Console) *cobra.Command {
 		if err := c.Confirm(cmd.Context(), "After this, no node can be downgraded to an older version."); err != nil {
 			return err
 		}
-		var done op.Finalized
-		if err := c.CallAndFollow(cmd.Context(), op.MethodFinalize, struct{}{}, &done); err != nil {
+		var done api.Finalized
+		if err := c.CallAndFollow(cmd.Context(), api.MethodFinalize, struct{}{}, &done); err != nil {
 			return err
 		}
 		if done.Same {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func muteCommand(c *console.Console) *cobra.Command {
@@ -27,7 +27,7 @@ func muteCommand(c *console.Console) *cobra.Command {
 		if duration <= 0 {
 			return console.WrongUsage(errors.New("a mute needs a duration, such as --for 12h or --for 3d"))
 		}
-		return runMute(cmd, c, op.Mute{ID: args[0], For: duration})
+		return runMute(cmd, c, api.Mute{ID: args[0], For: duration})
 	}
 	durationFlag(cmd, &duration, "for", 0, "`duration` of the mute, such as 12h or 3d")
 	return cmd
@@ -40,13 +40,13 @@ func unmuteCommand(c *console.Console) *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		Example:           "keepone unmute bmc/n2",
 		ValidArgsFunction: completeArguments(c, mutedProblems),
-		RunE:              func(cmd *cobra.Command, args []string) error { return runMute(cmd, c, op.Mute{ID: args[0]}) },
+		RunE:              func(cmd *cobra.Command, args []string) error { return runMute(cmd, c, api.Mute{ID: args[0]}) },
 	}
 }
 
-func runMute(cmd *cobra.Command, c *console.Console, request op.Mute) error {
-	var response op.Answer
-	if err := c.CallAndFollow(cmd.Context(), op.MethodMute, request, &response); err != nil {
+func runMute(cmd *cobra.Command, c *console.Console, request api.Mute) error {
+	var response api.Answer
+	if err := c.CallAndFollow(cmd.Context(), api.MethodMute, request, &response); err != nil {
 		return err
 	}
 	c.Printf("%s.\n", response.Text)

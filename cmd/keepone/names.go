@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // nameKind is a kind of name in the cluster document. A command declares that it takes such a name through its help:
@@ -135,7 +135,7 @@ func checkKnownNames(c *console.Console, cmd *cobra.Command, args []string) erro
 		return nil
 	}
 	names, err := fetchNames(cmd.Context(), c)
-	if errors.Is(err, api.ErrNoDaemon) || errors.Is(err, api.ErrNoAccess) {
+	if errors.Is(err, rpc.ErrNoDaemon) || errors.Is(err, rpc.ErrNoAccess) {
 		return err
 	}
 	if err != nil {
@@ -168,7 +168,7 @@ func fetchNames(ctx context.Context, c *console.Console) (namesByKind, error) {
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
 	var document core.Document
-	if err := c.Daemon.Call(ctx, op.MethodConfig, struct{}{}, nil, &document); err != nil {
+	if err := c.Daemon.Call(ctx, api.MethodConfig, struct{}{}, nil, &document); err != nil {
 		return nil, err
 	}
 	spec, err := config.Parse(document.Text, config.Options{File: "cluster document", Growing: true})

@@ -10,13 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/install/remote"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -65,7 +65,7 @@ func nodeAddCommand(c *console.Console) *cobra.Command {
 		if len(args) > 1 || answersFile != "" {
 			return console.WrongUsage(errors.New("specify one name, or ssh targets such as root@n2"))
 		}
-		request := op.Token{For: lifetime}
+		request := api.Token{For: lifetime}
 		if len(args) > 0 {
 			request.Node = core.NodeName(args[0])
 			if err := pki.CheckName(request.Node); err != nil {
@@ -96,7 +96,7 @@ func nodeRemoveCommand(c *console.Console) *cobra.Command {
 			"It can only return by joining again.", args[0])); err != nil {
 			return err
 		}
-		if err := c.CallAndFollow(cmd.Context(), op.MethodLeave, op.Leave{Node: core.NodeName(args[0]), Force: *force}, nil); err != nil {
+		if err := c.CallAndFollow(cmd.Context(), api.MethodLeave, api.Leave{Node: core.NodeName(args[0]), Force: *force}, nil); err != nil {
 			return err
 		}
 		c.Printf("Done: %s is removed. Remove it from the cluster document too, once the document lists three other nodes.\n", args[0])

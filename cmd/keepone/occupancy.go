@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
@@ -24,7 +24,7 @@ func queryOccupancy(ctx context.Context, c *console.Console) opennebula.Occupanc
 		return opennebula.OccupancyOf(reports)
 	case ctx.Err() != nil:
 		return opennebula.Occupancy{Unknown: "the front-end has not responded within " + occupancyTimeout.String()}
-	case api.CodeOf(err) == api.CodeRefused: // no service is known to be a front-end
+	case rpc.CodeOf(err) == rpc.CodeRefused: // no service is known to be a front-end
 		return opennebula.Occupancy{}
 	}
 	return opennebula.Occupancy{Unknown: err.Error()}

@@ -9,18 +9,18 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
 // followPlan polls the cluster and prints each new line that describe returns, until the plan is finished. It tolerates
 // errors for a while, because the plan may restart keeponed on this node.
-func followPlan(ctx context.Context, c *console.Console, what string, describe func(op.Snapshot) (line string, finished bool)) error {
+func followPlan(ctx context.Context, c *console.Console, what string, describe func(api.Snapshot) (line string, finished bool)) error {
 	const interval, responseTimeout = 500 * time.Millisecond, 5 * time.Minute
 	lastLine := ""
 	lastResponse := clock.Now(ctx)
@@ -38,7 +38,7 @@ func followPlan(ctx context.Context, c *console.Console, what string, describe f
 			lastLine = line
 		}
 		if clock.Pause(ctx, interval) != nil || clock.Since(ctx, lastResponse) > responseTimeout {
-			return &api.Error{Code: api.CodeUnknown, Message: what + " continues without this command: `keepone status` on any node shows its progress"}
+			return &rpc.Error{Code: rpc.CodeUnknown, Message: what + " continues without this command: `keepone status` on any node shows its progress"}
 		}
 	}
 }
@@ -92,8 +92,8 @@ func powerCommand(c *console.Console) *cobra.Command {
 }
 
 func powerOnMachine(ctx context.Context, c *console.Console, name core.NodeName) error {
-	var response op.Answer
-	if err := c.CallAndFollow(ctx, op.MethodPowerOn, op.PowerOn{Machine: name}, &response); err != nil {
+	var response api.Answer
+	if err := c.CallAndFollow(ctx, api.MethodPowerOn, api.PowerOn{Machine: name}, &response); err != nil {
 		return err
 	}
 	if response.State != core.RequestDone {
@@ -132,7 +132,7 @@ func stopCluster(ctx context.Context, c *console.Console, request planned.PowerO
 	previousOutcome := planned.CurrentPower(&snapshot.State).Last
 	var outcome string
 	var failed bool
-	err = followPlan(ctx, c, "the shutdown", func(s op.Snapshot) (string, bool) {
+	err = followPlan(ctx, c, "the shutdown", func(s api.Snapshot) (string, bool) {
 		switch p := planned.CurrentPower(&s.State); {
 		case p.Order == nil && p.Last == previousOutcome:
 			return "the request is being committed", false

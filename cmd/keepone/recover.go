@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // daemonCommandTimeout allows for replaying a log and writing one snapshot on a slow disk.
@@ -80,7 +80,7 @@ func recoverCluster(ctx context.Context, c *console.Console) error {
 // daemonRuns reports whether keeponed runs. One that does not respond in time counts as running.
 func daemonRuns(ctx context.Context, c *console.Console) bool {
 	var ignored json.RawMessage
-	return !errors.Is(c.Query(ctx, op.MethodSnapshot, struct{}{}, &ignored), api.ErrNoDaemon)
+	return !errors.Is(c.Query(ctx, api.MethodSnapshot, struct{}{}, &ignored), rpc.ErrNoDaemon)
 }
 
 // runDaemonCommand runs keeponed's binary on the data of the stopped daemon.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -214,7 +214,7 @@ func changeRoll(ctx context.Context, c *console.Console, method string, request 
 func followRoll(ctx context.Context, c *console.Console, r *planned.Roll) error {
 	requested := *r
 	isReplaced := false
-	err := followPlan(ctx, c, "the roll", func(s op.Snapshot) (string, bool) {
+	err := followPlan(ctx, c, "the roll", func(s api.Snapshot) (string, bool) {
 		current := planned.CurrentRoll(&s.State)
 		switch {
 		case current.Since < requested.Since: // this node's state lags behind the request

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func secretCommand(c *console.Console) *cobra.Command {
@@ -52,7 +52,7 @@ func secretSetCommand(c *console.Console) *cobra.Command {
 
 func setPassword(ctx context.Context, c *console.Console, owners []config.PasswordOwner) error {
 	var document core.Document
-	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &document); err != nil {
+	if err := c.Query(ctx, api.MethodConfig, struct{}{}, &document); err != nil {
 		return err
 	}
 	withPassword := func(password string) (text string, err error) {
@@ -75,9 +75,9 @@ func setPassword(ctx context.Context, c *console.Console, owners []config.Passwo
 	if err != nil {
 		return err
 	}
-	var applied op.Changes
-	request := op.Config{Text: text, File: "cluster document", Expect: document.Version}
-	if err := c.CallAndFollow(ctx, op.MethodConfigApply, request, &applied); err != nil {
+	var applied api.Changes
+	request := api.Config{Text: text, File: "cluster document", Expect: document.Version}
+	if err := c.CallAndFollow(ctx, api.MethodConfigApply, request, &applied); err != nil {
 		return err
 	}
 	next := "To test the new password, run `keepone fence check`."

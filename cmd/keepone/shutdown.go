@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // releaseTimeout is how long the cluster may take to record the stop: a report from keeponed, one
@@ -68,7 +68,7 @@ func stopForShutdown(ctx context.Context, c *console.Console) error {
 func announceToCluster(ctx context.Context, c *console.Console) {
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
-	_ = c.Daemon.Call(ctx, op.MethodShutdown, struct{}{}, nil, &struct{}{})
+	_ = c.Daemon.Call(ctx, api.MethodShutdown, struct{}{}, nil, &struct{}{})
 }
 
 // waitUntilReleased waits until the cluster has no grant for any of the records. After
@@ -77,8 +77,8 @@ func waitUntilReleased(ctx context.Context, c *console.Console, records []releas
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
 	for {
-		var snapshot op.Snapshot
-		err := c.Daemon.Call(ctx, op.MethodSnapshot, struct{}{}, nil, &snapshot)
+		var snapshot api.Snapshot
+		err := c.Daemon.Call(ctx, api.MethodSnapshot, struct{}{}, nil, &snapshot)
 		if err == nil && !hasGrant(snapshot.State, records) {
 			return
 		}
@@ -139,9 +139,9 @@ func waitForHolders(ctx context.Context, c *console.Console, self core.NodeName,
 	since := time.Now()
 	hasWaited := false
 	for {
-		var snapshot op.Snapshot
+		var snapshot api.Snapshot
 		next := pending{}
-		if err := c.Query(ctx, op.MethodSnapshot, struct{}{}, &snapshot); err == nil { // I7: keeponed may hang
+		if err := c.Query(ctx, api.MethodSnapshot, struct{}{}, &snapshot); err == nil { // I7: keeponed may hang
 			next = pendingHolders(snapshot, self, hasWaited)
 		} else if hasWaited {
 			next = pending{"keeponed does not respond", announceTimeout}
@@ -167,7 +167,7 @@ func waitForHolders(ctx context.Context, c *console.Console, self core.NodeName,
 
 // pendingHolders returns what a node that shuts down waits for. hasWaited is true if it has
 // already waited for other nodes.
-func pendingHolders(s op.Snapshot, self core.NodeName, hasWaited bool) pending {
+func pendingHolders(s api.Snapshot, self core.NodeName, hasWaited bool) pending {
 	hasLeaderView := !s.Facts.FromFollower && s.Facts.Quorum && s.Facts.View.Settled
 	if hasWaited && !hasLeaderView {
 		return pending{"no leader knows which nodes have stopped their services", noLeaderTimeout}
@@ -185,7 +185,7 @@ func pendingHolders(s op.Snapshot, self core.NodeName, hasWaited bool) pending {
 }
 
 // isShuttingDown reports whether a node is shutting down, or has done so recently.
-func isShuttingDown(s op.Snapshot, name core.NodeName) bool {
+func isShuttingDown(s api.Snapshot, name core.NodeName) bool {
 	seen := s.Facts.View.Nodes[name]
 	switch {
 	case seen.Silent >= recentShutdown:
@@ -200,7 +200,7 @@ func isShuttingDown(s op.Snapshot, name core.NodeName) bool {
 }
 
 // pendingServices returns the wait for the services on other nodes. There is none unless another node shuts down too.
-func pendingServices(s op.Snapshot, self core.NodeName) pending {
+func pendingServices(s api.Snapshot, self core.NodeName) pending {
 	var others, stopping, running []string
 	for _, name := range s.State.NodeNames() {
 		if name != self && isShuttingDown(s, name) {

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestShutdownUnitTimeout: systemd must wait longer than a stop can take.
@@ -96,18 +96,18 @@ func TestWaitForHolders(t *testing.T) {
 		"another node was shut down some time ago": {leaving: silent{"b": time.Hour, "c": 0}, holder: "a"},
 		"the quorum is lost meanwhile":             {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", noQuorum: true, want: noLeaderTimeout},
 	} {
-		s := op.Snapshot{
+		s := api.Snapshot{
 			State: core.State{
 				Nodes:    map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}, "c": {Name: "c"}},
 				Services: map[core.ServiceName]core.Service{"front": {Name: "front"}},
 			},
-			Facts: op.Facts{Quorum: !tt.noQuorum, Own: map[core.NodeName]op.Own{}, View: core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{}}},
+			Facts: api.Facts{Quorum: !tt.noQuorum, Own: map[core.NodeName]api.Own{}, View: core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{}}},
 		}
 		if tt.holder != "" {
 			s.State.Services["front"] = core.Service{Name: "front", Grant: &core.Grant{Node: tt.holder}}
 		}
 		for node, silence := range tt.leaving {
-			s.Facts.Own[node] = op.Own{ShuttingDown: true}
+			s.Facts.Own[node] = api.Own{ShuttingDown: true}
 			s.Facts.View.Nodes[node] = core.NodeView{Silent: silence}
 		}
 		got := pendingHolders(s, "c", tt.noQuorum)
@@ -121,36 +121,36 @@ func TestWaitForHolders(t *testing.T) {
 // and a is the holder.
 func TestWaitForHoldersWithNewLeader(t *testing.T) {
 	now := core.Time(0).Add(24 * time.Hour)
-	announce := func(s *op.Snapshot, node string, ago time.Duration) {
+	announce := func(s *api.Snapshot, node string, ago time.Duration) {
 		s.State.Tables[diagnosis.ShutdownTable.Name][node] = core.Row{Value: "{}", At: now.Add(-ago)}
 	}
 	for name, tt := range map[string]struct {
-		change func(*op.Snapshot)
+		change func(*api.Snapshot)
 		want   time.Duration
 	}{
-		"the holder may follow": {func(*op.Snapshot) {}, lateShutdownTimeout},
-		"the holder stops, and the leader has no reports yet": {func(s *op.Snapshot) {
+		"the holder may follow": {func(*api.Snapshot) {}, lateShutdownTimeout},
+		"the holder stops, and the leader has no reports yet": {func(s *api.Snapshot) {
 			announce(s, "a", time.Second)
 			s.Facts.View.Settled = false
 			s.Facts.Own = nil
 		}, shutdownTimeout},
-		"b has lost power, long after its last shutdown": {func(s *op.Snapshot) { announce(s, "b", time.Hour) }, 0},
-		"b has been off for minutes": {func(s *op.Snapshot) {
+		"b has lost power, long after its last shutdown": {func(s *api.Snapshot) { announce(s, "b", time.Hour) }, 0},
+		"b has been off for minutes": {func(s *api.Snapshot) {
 			announce(s, "b", 5*time.Minute)
 			s.Facts.View.Nodes["b"] = core.NodeView{Silent: 4 * time.Minute}
 		}, 0},
-		"b has cancelled its shutdown": {func(s *op.Snapshot) {
+		"b has cancelled its shutdown": {func(s *api.Snapshot) {
 			s.Facts.View.Nodes["b"] = core.NodeView{Report: &core.Report{}}
 		}, 0},
 	} {
-		s := op.Snapshot{
+		s := api.Snapshot{
 			State: core.State{
 				Nodes:    map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}, "c": {Name: "c"}},
 				Services: map[core.ServiceName]core.Service{"front": {Name: "front", Grant: &core.Grant{Node: "a"}}},
 				Tables:   map[core.TableName]map[string]core.Row{diagnosis.ShutdownTable.Name: {}},
 			},
-			Facts: op.Facts{
-				Now: now, Quorum: true, Own: map[core.NodeName]op.Own{"c": {ShuttingDown: true}},
+			Facts: api.Facts{
+				Now: now, Quorum: true, Own: map[core.NodeName]api.Own{"c": {ShuttingDown: true}},
 				View: core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{"b": {Silent: 3 * time.Second}}},
 			},
 		}

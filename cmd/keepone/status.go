@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -52,7 +52,7 @@ func statusCommand(c *console.Console) *cobra.Command {
 func showStatus(ctx context.Context, c *console.Console, style terminal.Style, output string) error {
 	status, err := fetchStatus(ctx, c)
 	switch {
-	case errors.Is(err, api.ErrNoDaemon) || api.CodeOf(err) == api.CodeUnknown:
+	case errors.Is(err, rpc.ErrNoDaemon) || rpc.CodeOf(err) == rpc.CodeUnknown:
 		return showLocalStatus(ctx, c, style, output, err)
 	case err != nil:
 		return err
@@ -113,7 +113,7 @@ func showLocalStatus(ctx context.Context, c *console.Console, style terminal.Sty
 	}
 	local := report.LocalStatus{Schema: diagnosis.Schema, Node: string(node.Name), Services: []report.LocalService{}}
 	local.Daemon = cause.Error()
-	local.DaemonUnreachable = errors.Is(cause, api.ErrNoDaemon)
+	local.DaemonUnreachable = errors.Is(cause, rpc.ErrNoDaemon)
 	local.NoCluster = console.InNoCluster(node)
 	guardStatus, err := queryGuard(ctx, node.RunDir)
 	if err != nil {
@@ -195,8 +195,8 @@ func doctorCommand(c *console.Console) *cobra.Command {
 			"The exit code is 1 if a check fails.",
 		Example: "keepone doctor",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		var found op.Doctor
-		err := c.QueryAllNodes(cmd.Context(), op.MethodDoctor, &found)
+		var found api.Doctor
+		err := c.QueryAllNodes(cmd.Context(), api.MethodDoctor, &found)
 		doctor := report.NewDoctorReport(found)
 		return result{
 			value: doctor, problems: doctor.Bad > 0,

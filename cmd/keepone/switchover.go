@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func switchoverCommand(c *console.Console) *cobra.Command {
@@ -26,9 +26,9 @@ func switchoverCommand(c *console.Console) *cobra.Command {
 		Example:     "keepone switchover one\nkeepone switchover one --from n1 --to n2",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return runRequest(cmd.Context(), c, op.Request{
+		return runRequest(cmd.Context(), c, api.Request{
 			Kind: core.RequestSwitchover, Service: core.ServiceName(args[0]), Node: core.NodeName(to), NoWait: noWait,
-			Shown: op.Shown{Holder: core.NodeName(from), Epoch: core.Epoch(epoch)},
+			Shown: api.Shown{Holder: core.NodeName(from), Epoch: core.Epoch(epoch)},
 		})
 	}
 	cmd.Flags().StringVar(&to, "to", "", "`node` to move the service to (default: the best candidate)")
@@ -55,7 +55,7 @@ func failoverCommand(c *console.Console) *cobra.Command {
 		if err := confirmFailover(cmd.Context(), c, core.ServiceName(args[0])); err != nil {
 			return err
 		}
-		return runRequest(cmd.Context(), c, op.Request{
+		return runRequest(cmd.Context(), c, api.Request{
 			Kind: core.RequestFailover, Service: core.ServiceName(args[0]), Node: core.NodeName(to), NoWait: noWait,
 		})
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/whatif"
@@ -44,8 +44,8 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 		if err != nil {
 			return result{}, err
 		}
-		var cost op.Cost
-		if err := c.Query(cmd.Context(), op.MethodCosts, op.Costs{Node: core.NodeName(lose)}, &cost); err == nil { // otherwise the cost is unknown
+		var cost api.Cost
+		if err := c.Query(cmd.Context(), api.MethodCosts, api.Costs{Node: core.NodeName(lose)}, &cost); err == nil { // otherwise the cost is unknown
 			found.NotPoweredOff = cost.Reason
 		}
 		guests := forecastGuests(cmd.Context(), c, opennebula.ForecastRequest{Node: core.NodeName(lose), Service: core.ServiceName(service)})
@@ -134,8 +134,8 @@ func forecastGuests(ctx context.Context, c *console.Console, request opennebula.
 
 // cephSurvey returns the zero value if Ceph does not report whether it runs on the nodes.
 func cephSurvey(ctx context.Context, c *console.Console) ceph.Survey {
-	var found op.Ceph
-	if err := c.Query(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
+	var found api.Ceph
+	if err := c.Query(ctx, api.MethodCeph, struct{}{}, &found); err != nil {
 		return ceph.Survey{}
 	}
 	return found.Survey
@@ -143,7 +143,7 @@ func cephSurvey(ctx context.Context, c *console.Console) ceph.Survey {
 
 // leaderSnapshot returns the leader's view, or an error without a quorum. A follower lacks the facts on which
 // the leader bases its decisions.
-func leaderSnapshot(ctx context.Context, c *console.Console) (op.Snapshot, error) {
+func leaderSnapshot(ctx context.Context, c *console.Console) (api.Snapshot, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil || snapshot.Facts.Quorum {
 		return snapshot, err

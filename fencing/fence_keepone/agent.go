@@ -10,17 +10,17 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/base/version"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
 )
 
@@ -179,7 +179,7 @@ func (a *agent) powerOn(ctx context.Context, later bool) error {
 		daemon, stop = context.WithTimeout(ctx, a.ShellTimeout)
 	}
 	defer stop()
-	err := a.callDaemon(daemon, op.MethodPower, op.Power{Node: a.Plug, On: true, Later: later}, nil)
+	err := a.callDaemon(daemon, api.MethodPower, api.Power{Node: a.Plug, On: true, Later: later}, nil)
 	if !relay.NoAnswer(err) {
 		return err
 	}
@@ -206,8 +206,8 @@ func (a *agent) power(ctx context.Context, name core.NodeName) (on bool, err err
 	defer cancel()
 	daemon, stop := context.WithTimeout(ctx, a.ShellTimeout)
 	defer stop()
-	var powered op.Powered
-	err = a.callDaemon(daemon, op.MethodPower, op.Power{Node: name}, &powered)
+	var powered api.Powered
+	err = a.callDaemon(daemon, api.MethodPower, api.Power{Node: name}, &powered)
 	if !relay.NoAnswer(err) {
 		return powered.On, err
 	}
@@ -266,7 +266,7 @@ func (a *agent) nodes(ctx context.Context) ([]core.NodeName, error) {
 			Spec struct{ Nodes []core.NodeSpec }
 		}
 	} // the part of op.Look that the agent needs
-	err := a.callDaemon(ctx, op.MethodSnapshot, nil, &look)
+	err := a.callDaemon(ctx, api.MethodSnapshot, nil, &look)
 	specs := look.State.Spec.Nodes
 	if relay.NoAnswer(err) {
 		settings, cached := fence.LoadSettings(a.file.DataDir)
@@ -286,11 +286,11 @@ func (a *agent) nodes(ctx context.Context) ([]core.NodeName, error) {
 	return names, err
 }
 
-func (a *agent) socket() string { return api.Socket(a.file.RunDir) }
+func (a *agent) socket() string { return rpc.Socket(a.file.RunDir) }
 
 func (a *agent) callDaemon(ctx context.Context, method string, req, resp any) error {
-	return api.CallLocal(ctx, a.socket(), method, req, func(line json.RawMessage) {
-		var p op.Progress
+	return rpc.CallLocal(ctx, a.socket(), method, req, func(line json.RawMessage) {
+		var p api.Progress
 		if json.Unmarshal(line, &p) == nil {
 			a.say("%s", p.Text)
 		}

@@ -17,16 +17,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
-	"github.com/keepone-ha/keepone/pkg/cluster/api/pipenet"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc/rpctest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
 )
@@ -87,7 +87,7 @@ type rig struct {
 	asked    int // of corosync
 	settings bool
 	hosts    []string // in corosync's list of nodes
-	dial     api.DialFunc
+	dial     rpc.DialFunc
 	pending  []crm.FenceEvent
 }
 
@@ -157,10 +157,10 @@ func (r *rig) call(t *testing.T, line string) (code int, out, stderr string) {
 // daemon serves this node's socket.
 func (r *rig) daemon(t *testing.T, methods map[string]func(json.RawMessage) (any, error)) {
 	t.Helper()
-	local := api.NewLocal(quiet)
+	local := rpc.NewLocal(quiet)
 	for method, answer := range methods {
-		local.Handle(method, api.AccessChange, func(_ context.Context, _ api.Caller, body json.RawMessage, send func(any) error) (any, error) {
-			if err := send(op.Progress{Text: "heard"}); err != nil {
+		local.Handle(method, rpc.AccessChange, func(_ context.Context, _ rpc.Caller, body json.RawMessage, send func(any) error) (any, error) {
+			if err := send(api.Progress{Text: "heard"}); err != nil {
 				return nil, err
 			}
 			return answer(body)
@@ -180,15 +180,15 @@ var offProven = pacemaker.Fenced{Proof: core.ProofBMCOff, Scope: core.ScopeNode,
 
 func TestByDaemon(t *testing.T) {
 	switchedOn, later := 0, false
-	look := op.Snapshot{State: core.State{Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "n1", BMC: &core.BMCSpec{}}, {Name: "n2", BMC: &core.BMCSpec{}}, {Name: "w"}}}}}
+	look := api.Snapshot{State: core.State{Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "n1", BMC: &core.BMCSpec{}}, {Name: "n2", BMC: &core.BMCSpec{}}, {Name: "w"}}}}}
 	power := func(on bool, err error) func(json.RawMessage) (any, error) {
 		return func(body json.RawMessage) (any, error) {
-			var in op.Power
+			var in api.Power
 			if json.Unmarshal(body, &in) == nil && in.On {
 				switchedOn++
 				later = in.Later
 			}
-			return op.Powered{On: on}, err
+			return api.Powered{On: on}, err
 		}
 	}
 	for name, row := range map[string]struct {
@@ -204,7 +204,7 @@ func TestByDaemon(t *testing.T) {
 		"reboot, came back":       {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(pacemaker.Fenced{Proof: core.ProofRebooted, Scope: core.ScopeNode}, nil), "power": power(true, nil)}, says: "rebooted"},
 		"reboot, a human's word":  {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(pacemaker.Fenced{Proof: core.ProofHuman, Scope: core.ScopeNode}, nil), "power": power(true, nil)}, says: "human"},
 		"enough by client scope":  {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(pacemaker.Fenced{Proof: core.ProofStorage, Scope: core.ScopeClient}, nil)}, says: "client scope"},
-		"not fenced":              {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(nil, api.Refuse("n2 is not fenced: only client scope"))}, code: 1, says: "only client scope"},
+		"not fenced":              {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(nil, rpc.Refuse("n2 is not fenced: only client scope"))}, code: 1, says: "only client scope"},
 		"an answer without proof": {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(struct{}{}, nil)}, code: 1, says: "is not a proof"},
 		"on":                      {call: "action=on plug=n2", methods: map[string]func(json.RawMessage) (any, error){"power": power(true, nil)}, on: 1},
 		"status on":               {call: "action=status plug=n2", methods: map[string]func(json.RawMessage) (any, error){"power": power(true, nil)}, says: "ON"},
@@ -377,22 +377,22 @@ func TestRelay(t *testing.T) {
 	}{
 		"through a peer":         {leader: func(int) core.NodeName { return "n3" }, says: "read off twice"},
 		"target is silent":       {leader: func(int) core.NodeName { return "n3" }, says: "read off twice", silent: true},
-		"refused there":          {leader: func(int) core.NodeName { return "n3" }, fence: api.Refuse("n2 is not fenced: bmc dead"), code: 1, says: "bmc dead"},
+		"refused there":          {leader: func(int) core.NodeName { return "n3" }, fence: rpc.Refuse("n2 is not fenced: bmc dead"), code: 1, says: "bmc dead"},
 		"led after a while":      {leader: func(asked int) core.NodeName { return map[bool]core.NodeName{true: "n3"}[asked > 10] }, says: "read off twice"},
 		"led in alone_delay":     {leader: func(asked int) core.NodeName { return map[bool]core.NodeName{true: "n3"}[asked > 21] }, says: "read off twice"},
-		"lost its leader":        {leader: func(int) core.NodeName { return "n3" }, fence: &api.Error{Code: api.CodeNoQuorum, Message: "no leader"}, code: 1, says: "power_timeout"},
+		"lost its leader":        {leader: func(int) core.NodeName { return "n3" }, fence: &rpc.Error{Code: rpc.CodeNoQuorum, Message: "no leader"}, code: 1, says: "power_timeout"},
 		"never follows a leader": {leader: func(int) core.NodeName { return "" }, says: "by this node alone", orders: "off"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			n3 := members(t, r.dir)
 			synctest.Test(t, func(t *testing.T) {
-				network := pipenet.New()
+				network := rpctest.New()
 				r.dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 					return network.Dial(ctx, address(1), to)
 				}
-				mux := api.NewMux(n3, nil, quiet)
-				node := api.NewNode("n3", mux, api.NewDialer(n3, func(core.NodeName) []netip.AddrPort { return nil }, nil, nil), quiet)
+				mux := rpc.NewMux(n3, nil, quiet)
+				node := rpc.NewNode("n3", mux, rpc.NewDialer(n3, func(core.NodeName) []netip.AddrPort { return nil }, nil, nil), quiet)
 				asked := 0
 				node.Handle(pacemaker.MethodLeader, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
 					asked++
@@ -449,7 +449,7 @@ func TestHungDaemon(t *testing.T) {
 			t.Parallel()
 			r, done := newRig(t), make(chan struct{})
 			r.server.off = true
-			methods := map[string]func(json.RawMessage) (any, error){"fence": answers(offProven, nil), "power": answers(op.Powered{}, nil)}
+			methods := map[string]func(json.RawMessage) (any, error){"fence": answers(offProven, nil), "power": answers(api.Powered{}, nil)}
 			methods[row.hangs] = func(json.RawMessage) (any, error) { <-done; return nil, nil }
 			r.daemon(t, methods)
 			t.Cleanup(func() { close(done) })

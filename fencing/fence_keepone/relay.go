@@ -11,11 +11,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
 )
@@ -64,9 +64,9 @@ func (a *agent) askDaemon(ctx context.Context) (pacemaker.Fenced, error) {
 	defer deaf.Stop()
 	var fenced pacemaker.Fenced
 	last := ""
-	err := api.CallLocal(ctx, a.socket(), pacemaker.MethodFence, a.request(), func(line json.RawMessage) {
+	err := rpc.CallLocal(ctx, a.socket(), pacemaker.MethodFence, a.request(), func(line json.RawMessage) {
 		deaf.Stop()
-		var p op.Progress
+		var p api.Progress
 		if json.Unmarshal(line, &p) == nil {
 			last = p.Text
 			a.say("%s", p.Text)
@@ -77,7 +77,7 @@ func (a *agent) askDaemon(ctx context.Context) (pacemaker.Fenced, error) {
 	case errors.Is(context.Cause(ctx), relay.ErrDeaf):
 		err = relay.ErrDeaf
 	case ctx.Err() != nil && last != "": // the whole request timed out, not the daemon
-		err = &api.Error{Code: api.CodeUnknown, Message: "keeponed continues; its last report: " + last}
+		err = &rpc.Error{Code: rpc.CodeUnknown, Message: "keeponed continues; its last report: " + last}
 	}
 	return fenced, err
 }
@@ -85,8 +85,8 @@ func (a *agent) askDaemon(ctx context.Context) (pacemaker.Fenced, error) {
 // peers are the daemons of the other nodes. The agent authenticates with this node's certificate, whose key only
 // root can read.
 type peers struct {
-	node  *api.Node
-	mux   *api.Mux
+	node  *rpc.Node
+	mux   *rpc.Mux
 	names []core.NodeName
 }
 
@@ -117,7 +117,7 @@ func (a *agent) openPeers() (*peers, error) {
 		}
 	}
 	quiet := slog.New(slog.DiscardHandler)
-	dialer := api.NewDialer(id, func(name core.NodeName) []netip.AddrPort {
+	dialer := rpc.NewDialer(id, func(name core.NodeName) []netip.AddrPort {
 		var at []netip.AddrPort
 		if n := settings.Node(name); n != nil {
 			for _, link := range n.Links {
@@ -126,8 +126,8 @@ func (a *agent) openPeers() (*peers, error) {
 		}
 		return at
 	}, member, a.dial)
-	p.mux = api.NewMux(id, nil, quiet) // for outgoing calls only
-	p.node = api.NewNode(id.Name, p.mux, dialer, quiet)
+	p.mux = rpc.NewMux(id, nil, quiet) // for outgoing calls only
+	p.node = rpc.NewNode(id.Name, p.mux, dialer, quiet)
 	return p, nil
 }
 

@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Of is its availability over the last 30 days. Missing if it has never answered.
-var Of op.Field[*Availability] = "availability"
+var Of api.Field[*Availability] = "availability"
 
 // Availability says how much of the time a service has answered.
 type Availability struct {
@@ -38,7 +38,7 @@ type countedGaps struct {
 // Status is this feature's part of a status.
 var Status = diagnosis.Feature{ServiceFields: []diagnosis.Member{Of}, Describe: describe}
 
-func describe(snapshot op.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 	records := history.DecodeAll(snapshot.State.History)
 	for i := range s.Services {
 		svc := &s.Services[i]

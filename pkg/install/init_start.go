@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/install/remote"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // electionTimeout allows for the first election on a busy machine. It usually takes a second.
@@ -107,8 +107,8 @@ func (f *firstNode) addOthers(ctx context.Context) (complete bool, err error) {
 
 // showProblems runs doctor and prints what has to be corrected now.
 func showProblems(ctx context.Context, c *console.Console, hasPool bool) {
-	var found op.Doctor
-	if err := c.QueryAllNodes(ctx, op.MethodDoctor, &found); err != nil {
+	var found api.Doctor
+	if err := c.QueryAllNodes(ctx, api.MethodDoctor, &found); err != nil {
 		c.Notice("keepone doctor does not respond: %v.", err)
 		return
 	}
@@ -124,10 +124,10 @@ func showProblems(ctx context.Context, c *console.Console, hasPool bool) {
 
 // problemsNow returns the failed checks that a cluster of one node without a volume could pass. hasPool says
 // that init has found or created the pool, so that only the image can be missing.
-func problemsNow(found op.Doctor, hasPool bool) []op.Check {
-	return slices.DeleteFunc(slices.Clone(found.Checks), func(check op.Check) bool {
-		awaitsVolumeCreate := check.Needs == op.NeedsImage && hasPool
-		return check.OK || check.Needs == op.NeedsOtherNode || awaitsVolumeCreate
+func problemsNow(found api.Doctor, hasPool bool) []api.Check {
+	return slices.DeleteFunc(slices.Clone(found.Checks), func(check api.Check) bool {
+		awaitsVolumeCreate := check.Needs == api.NeedsImage && hasPool
+		return check.OK || check.Needs == api.NeedsOtherNode || awaitsVolumeCreate
 	})
 }
 

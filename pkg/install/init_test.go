@@ -14,12 +14,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 
@@ -180,18 +180,18 @@ func TestCephAnswers(t *testing.T) {
 
 // TestProblemsNow has the answers of a doctor on a cluster that init has just created.
 func TestProblemsNow(t *testing.T) {
-	lost := op.Check{Node: "n1", What: "storage of one", Text: "Ceph refuses the key of client.keepone"}
-	missing := op.Check{Node: "n1", What: "storage of two", Text: "not found", Needs: op.NeedsImage}
-	found := op.Doctor{Checks: []op.Check{
+	lost := api.Check{Node: "n1", What: "storage of one", Text: "Ceph refuses the key of client.keepone"}
+	missing := api.Check{Node: "n1", What: "storage of two", Text: "not found", Needs: api.NeedsImage}
+	found := api.Doctor{Checks: []api.Check{
 		{What: "quorum", OK: true, Text: "n1 leads"},
-		{Node: "n1", What: "BMC", Text: "no other node has tried it yet", Needs: op.NeedsOtherNode},
+		{Node: "n1", What: "BMC", Text: "no other node has tried it yet", Needs: api.NeedsOtherNode},
 		missing,
 		lost,
 	}}
-	if got := problemsNow(found, true); !slices.Equal(got, []op.Check{lost}) {
+	if got := problemsNow(found, true); !slices.Equal(got, []api.Check{lost}) {
 		t.Errorf("%+v", got)
 	}
-	if got := problemsNow(found, false); !slices.Equal(got, []op.Check{missing, lost}) {
+	if got := problemsNow(found, false); !slices.Equal(got, []api.Check{missing, lost}) {
 		t.Errorf("without a known pool: %+v", got)
 	}
 }
@@ -344,8 +344,8 @@ type youngDaemon struct{}
 
 func (youngDaemon) Call(_ context.Context, method string, _ any, _ func(json.RawMessage), answer any) error {
 	text, ok := map[string]string{
-		op.MethodDoctor: `{"Checks": [{"Node": "n1", "What": "BMC", "Text": "no other node has tried it yet", "Needs": "other-node"}, {"Node": "n1", "What": "NTP", "Text": "does not synchronise its clock"}]}`,
-		op.MethodToken:  `{"Token": "t", "Invitation": "10.3.0.1/7480/t"}`,
+		api.MethodDoctor: `{"Checks": [{"Node": "n1", "What": "BMC", "Text": "no other node has tried it yet", "Needs": "other-node"}, {"Node": "n1", "What": "NTP", "Text": "does not synchronise its clock"}]}`,
+		api.MethodToken:  `{"Token": "t", "Invitation": "10.3.0.1/7480/t"}`,
 	}[method]
 	if !ok {
 		return errors.New("not served")

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // LineFileFlag is the option that names a file with the join line. The line contains a secret, and every user can
@@ -83,7 +83,7 @@ func hideArguments(line []string) error {
 // can only invite nodes that its document lists.
 func invitationLine(ctx context.Context, c *console.Console) string {
 	var made struct{ Invitation string }
-	if err := c.Query(ctx, op.MethodToken, op.Token{For: 24 * time.Hour}, &made); err != nil || made.Invitation == "" {
+	if err := c.Query(ctx, api.MethodToken, api.Token{For: 24 * time.Hour}, &made); err != nil || made.Invitation == "" {
 		return ""
 	}
 	return "keepone join " + made.Invitation
@@ -91,9 +91,9 @@ func invitationLine(ctx context.Context, c *console.Console) string {
 
 // PrintInvitation prints what a new node needs to join: a command, or a token if the cluster document already
 // lists the node.
-func PrintInvitation(ctx context.Context, c *console.Console, ask op.Token, quiet bool) error {
-	var made op.TokenMade
-	if err := c.CallAndFollow(ctx, op.MethodToken, ask, &made); err != nil {
+func PrintInvitation(ctx context.Context, c *console.Console, ask api.Token, quiet bool) error {
+	var made api.TokenMade
+	if err := c.CallAndFollow(ctx, api.MethodToken, ask, &made); err != nil {
 		return err
 	}
 	lasts := phrase.DurationSetting(ask.For)

@@ -13,9 +13,9 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
@@ -55,7 +55,7 @@ func joinInvited(ctx context.Context, c *console.Console, invitation pki.Invitat
 	for i, address := range invitation.Members {
 		members[i] = netip.AddrPortFrom(address, invitation.Port)
 	}
-	cluster, err := api.AskCluster(ctx, invitation.Token, "", members, nil)
+	cluster, err := rpc.AskCluster(ctx, invitation.Token, "", members, nil)
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func requestMembership(ctx context.Context, c *console.Console, token pki.Token,
 			return err
 		}
 	}
-	answer, err := api.Join(ctx, newcomer, members, nil)
+	answer, err := rpc.Join(ctx, newcomer, members, nil)
 	if err != nil {
 		if node.created { // else a wrong name or link would stay for the next try
 			err = errors.Join(err, os.Remove(c.NodeFile))

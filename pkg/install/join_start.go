@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -135,7 +135,7 @@ func addGUIDs(ctx context.Context, c *console.Console) error {
 		return nil
 	}
 	var have core.Document
-	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &have); err != nil {
+	if err := c.Query(ctx, api.MethodConfig, struct{}{}, &have); err != nil {
 		return err
 	}
 	text := have.Text
@@ -145,12 +145,12 @@ func addGUIDs(ctx context.Context, c *console.Console) error {
 			return err
 		}
 	}
-	var applied op.Changes
-	return c.CallAndFollow(ctx, op.MethodConfigApply, op.Config{Text: text, File: "cluster document", Expect: have.Version}, &applied)
+	var applied api.Changes
+	return c.CallAndFollow(ctx, api.MethodConfigApply, api.Config{Text: text, File: "cluster document", Expect: have.Version}, &applied)
 }
 
 // knownGUIDs returns the GUIDs that the cluster document lacks, and that identify their nodes.
-func knownGUIDs(s op.Snapshot) map[core.NodeName]string {
+func knownGUIDs(s api.Snapshot) map[core.NodeName]string {
 	guids := map[core.NodeName]string{}
 	for _, node := range s.State.Spec.Nodes {
 		if node.BMC == nil || node.BMC.GUID != "" {

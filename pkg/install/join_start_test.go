@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // slowDaemon answers from some time on, and its node is online later.
@@ -22,13 +22,13 @@ type slowDaemon struct{ answers, online time.Time }
 
 func (d slowDaemon) Call(_ context.Context, _ string, _ any, _ func(json.RawMessage), answer any) error {
 	if time.Now().Before(d.answers) {
-		return api.ErrNoDaemon
+		return rpc.ErrNoDaemon
 	}
 	node := core.Node{Name: "n2", State: core.NodeNew}
 	if time.Now().After(d.online) {
 		node.State = core.NodeOnline
 	}
-	snapshot, _ := answer.(*op.Snapshot)
+	snapshot, _ := answer.(*api.Snapshot)
 	snapshot.State = core.State{Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "n2"}}}, Nodes: map[core.NodeName]core.Node{"n2": node}}
 	return nil
 }
@@ -82,7 +82,7 @@ func TestOnlineText(t *testing.T) {
 // TestKnownGUIDs: only a GUID that identifies its node is added to the document.
 func TestKnownGUIDs(t *testing.T) {
 	bmc := func(guid string) *core.BMCSpec { return &core.BMCSpec{GUID: guid} }
-	var s op.Snapshot
+	var s api.Snapshot
 	s.State.Spec.Nodes = []core.NodeSpec{{Name: "n1", BMC: bmc("")}, {Name: "n2", BMC: bmc("has")}, {Name: "n3", BMC: bmc("")}, {Name: "w"}}
 	s.Facts.View.Nodes = map[core.NodeName]core.NodeView{"n2": {Report: &core.Report{BMCIdentities: map[core.NodeName]core.Identity{
 		"n1": {GUID: "one", Verified: true}, "n2": {GUID: "two", Verified: true}, "n3": {GUID: "doubtful"},

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
@@ -27,7 +27,7 @@ func prepareDocumented(ctx context.Context, c *console.Console, answersFile stri
 	}
 	asking, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	cluster, err := api.AskCluster(asking, token, node.Name, members, nil)
+	cluster, err := rpc.AskCluster(asking, token, node.Name, members, nil)
 	if err != nil {
 		return nil
 	}
@@ -82,7 +82,7 @@ func joinWithToken(ctx context.Context, c *console.Console, node config.NodeFile
 	}
 	var answer pki.JoinAnswer
 	if err == nil {
-		answer, err = api.Join(ctx, newcomer, members, nil)
+		answer, err = rpc.Join(ctx, newcomer, members, nil)
 	}
 	if err != nil {
 		if written { // else a wrong name or link would prevent the next try

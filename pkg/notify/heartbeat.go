@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -55,7 +55,7 @@ func (n *Notifier) heartbeat(ctx context.Context, state core.State) bool {
 }
 
 // OwnCall is the newest call of heartbeat_url by a node that worked. State contains only the first one.
-var OwnCall op.Field[time.Time] = "HeartbeatCall"
+var OwnCall api.Field[time.Time] = "HeartbeatCall"
 
 func (n *Notifier) calledAt() (at time.Time) {
 	n.locked(func() { at = n.called })
@@ -63,7 +63,7 @@ func (n *Notifier) calledAt() (at time.Time) {
 }
 
 // AddOwn adds OwnCall to what this node reports about itself.
-func (n *Notifier) AddOwn(own *op.Own) {
+func (n *Notifier) AddOwn(own *api.Own) {
 	if at := n.calledAt(); !at.IsZero() {
 		OwnCall.Set(&own.Extra, at)
 	}

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // IncidentList is the output of `keepone history --incidents -o json`.
@@ -76,7 +76,7 @@ func (d Downtime) Text() string {
 
 // NewIncidentList returns the incidents in the history of a snapshot. status must be that of the snapshot. An empty service
 // means all services, and limit 0 all incidents.
-func NewIncidentList(snapshot op.Snapshot, status diagnosis.Status, service core.ServiceName, limit int) IncidentList {
+func NewIncidentList(snapshot api.Snapshot, status diagnosis.Status, service core.ServiceName, limit int) IncidentList {
 	view := func() core.View { return snapshot.Facts.View }
 	w := &writer{State: snapshot.State, view: view, now: snapshot.Facts.Now, cachedStatus: &status}
 	list := IncidentList{Schema: diagnosis.Schema, Incidents: []Incident{}}

@@ -14,10 +14,10 @@ import (
 
 	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/test/sim"
 )
 
@@ -58,11 +58,11 @@ func messages(t *testing.T, plan sim.Plan) string {
 	var b strings.Builder
 	targets := []core.NotifySpec{{Name: "phone", Severity: core.SeverityWarning}, {Name: "log", Severity: core.SeverityInfo}}
 	got := map[string]notify.Delivery{}
-	var newest op.Snapshot
+	var newest api.Snapshot
 	sim.Watch(plan, func(s core.State, v core.View, now core.Time) {
 		last := s.History[len(s.History)-1] // cluster time stands still without a leader
 		wall := last.Wall.Add(now.Sub(last.At))
-		newest = op.Snapshot{State: s, Facts: op.Facts{Quorum: true, View: v, Now: now, At: wall}}
+		newest = api.Snapshot{State: s, Facts: api.Facts{Quorum: true, View: v, Now: now, At: wall}}
 		if len(got) == 0 {
 			for _, target := range targets {
 				got[target.Name] = notify.Delivery{Event: s.NextID}

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // MethodTest sends a test message from the node that receives the request.
@@ -57,7 +57,7 @@ type Target struct {
 const failureGracePeriod = 5 * time.Minute
 
 // NewTargets returns the targets of notifications.
-func NewTargets(snapshot op.Snapshot) Targets {
+func NewTargets(snapshot api.Snapshot) Targets {
 	state := snapshot.State
 	list := Targets{Schema: diagnosis.Schema, Targets: []Target{}}
 	deliveries := Deliveries(&state)
@@ -147,7 +147,7 @@ var Status = diagnosis.Feature{
 	Problems: targetProblems,
 	Metrics: []diagnosis.Metric{{
 		Name: "notify_failing", Help: "1 if the newest message to a notification target could not be delivered.", Labels: []string{"target"},
-		Collect: func(snapshot op.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
+		Collect: func(snapshot api.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
 			for target, delivery := range Deliveries(&snapshot.State) {
 				gauge(diagnosis.Number(delivery.Failure != ""), target)
 			}
@@ -156,7 +156,7 @@ var Status = diagnosis.Feature{
 }
 
 // targetProblems reports targets that have failed for some minutes.
-func targetProblems(snapshot op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+func targetProblems(snapshot api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
 	deliveries := Deliveries(&snapshot.State)
 	for _, t := range NewTargets(snapshot).Targets {
 		since := deliveries[t.Name].Failing

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // writer writes notes. It knows the current state of the cluster, so that a note can say whether the services run
@@ -81,11 +81,11 @@ func (w *writer) running() string {
 // status returns what `keepone status` would show, as far as the leader's view contains it. Notes use its cards.
 func (w *writer) status() diagnosis.Status {
 	if w.cachedStatus == nil {
-		facts := op.Facts{Quorum: true, View: w.view(), Now: w.now, BMC: map[core.NodeName]string{}}
+		facts := api.Facts{Quorum: true, View: w.view(), Now: w.now, BMC: map[core.NodeName]string{}}
 		if last := len(w.History) - 1; last >= 0 {
 			facts.At = w.History[last].Wall.Add(w.now.Sub(w.History[last].At))
 		}
-		s := diagnosis.NewStatus(op.Snapshot{State: w.State, Facts: facts}, w.features)
+		s := diagnosis.NewStatus(api.Snapshot{State: w.State, Facts: facts}, w.features)
 		w.cachedStatus = &s
 	}
 	return *w.cachedStatus

@@ -2,9 +2,9 @@ package opennebula
 
 import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // AutoSetups contains what keepone needs to keep the setup of each front-end current, by service.
@@ -46,7 +46,7 @@ func NeedsSetup(s *core.State, service core.ServiceName) bool {
 }
 
 // autoSetupProblems reports the front-ends that keepone could not set up by itself.
-func autoSetupProblems(snapshot op.Snapshot, list *diagnosis.Problems) {
+func autoSetupProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 	for _, spec := range snapshot.State.Spec.Services {
 		row, _ := AutoSetups.Get(&snapshot.State, string(spec.Name))
 		isWanted := KeepsSetUp(&snapshot.State, spec.Name) || !spec.HasLogin()

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // CrashedVMs contains a row for each front-end of which a VM has crashed on a host that stayed up. The holder writes it.
@@ -67,7 +67,7 @@ const KindCrashed = "crashed-vms"
 // crashAlert waits for longer than a restart takes, because the holder reports a restart itself.
 var crashAlert = diagnosis.Alert{Kind: KindCrashed, Title: "VMs stay down after a crash", After: 30 * time.Second, Check: checkCrashes}
 
-func checkCrashes(snapshot op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) bool {
+func checkCrashes(snapshot api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, service := range snapshot.State.ServiceNames() {
 		_, restarts := Restarts(&snapshot.State, service)
 		if crashed := CrashedOf(&snapshot.State, service); restarts && len(crashed.Down) > 0 {

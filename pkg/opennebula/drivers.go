@@ -2,8 +2,8 @@ package opennebula
 
 import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // DriverAlert is raised by the holder of a front-end in which a driver can't start.
@@ -13,7 +13,7 @@ var DriverAlert = diagnosis.Alert{Kind: diagnosis.KindDriver, Title: "A driver o
 const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultrc and run `systemctl restart opennebula`. " +
 	"The driver then writes its error to its log in /var/log/one"
 
-func checkDrivers(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkDrivers(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, svc := range s.Services {
 		name := core.ServiceName(svc.Name)
 		failed := OwnDrivers.Of(snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra)[name]

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -23,7 +23,7 @@ type ForecastRequest struct {
 
 // Forecasts is the prediction for the virtual machines of each front-end for which
 // keepone restarts them. Missing if there is none.
-const Forecasts op.Field[[]Forecast] = "guests"
+const Forecasts api.Field[[]Forecast] = "guests"
 
 // Forecast is the prediction for the virtual machines that one front-end runs on the node.
 type Forecast struct {

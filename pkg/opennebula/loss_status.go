@@ -8,18 +8,18 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // The members of a diagnosis.Status.
 const (
 	// Each node or host whose virtual machines keepone restarts now, or has restarted in the last day.
 	// Missing if there is none.
-	LostHosts op.Field[[]LostHost] = "lostHosts"
+	LostHosts api.Field[[]LostHost] = "lostHosts"
 	// Each "[[host]]" with keepone-guard. Missing if there is none.
-	GuardedHosts op.Field[[]GuardedHost] = "guardedHosts"
+	GuardedHosts api.Field[[]GuardedHost] = "guardedHosts"
 )
 
 // LostHost is what has become of the virtual machines of a lost node or host.
@@ -56,7 +56,7 @@ const SlowStart = time.Minute
 // shownFor is how long a status has a loss that is over.
 const shownFor = 24 * time.Hour
 
-func describe(snapshot op.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 	var lost []LostHost
 	rows := Losses.All(&snapshot.State)
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
@@ -92,7 +92,7 @@ func describe(snapshot op.Snapshot, s *diagnosis.Status) {
 	GuardedHosts.Set(&s.Extra, guarded)
 }
 
-func lossProblems(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func lossProblems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	named := map[string]bool{}
 	for _, h := range LostHosts.Of(s.Extra) {
 		if h.loss.IsUnfinished() {
@@ -143,7 +143,7 @@ func printLosses(p *terminal.Printer, s diagnosis.Status) {
 
 var guestsDown = diagnosis.Metric{
 	Name: "guests_down", Help: "Virtual machines of a lost node or host that do not run again yet. Missing once the host is in use and none of them is down.", Labels: []string{"service", "host"},
-	Collect: func(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+	Collect: func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 		for _, h := range LostHosts.Of(s.Extra) {
 			if h.loss.IsUnfinished() {
 				gauge(float64(h.Down), h.Service, h.Name)

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // withRow returns a healthy cluster with one row that was written at a time.
-func withRow(t *testing.T, command func(*core.State) (core.SetRow, error), age time.Duration) op.Snapshot {
+func withRow(t *testing.T, command func(*core.State) (core.SetRow, error), age time.Duration) api.Snapshot {
 	t.Helper()
 	snapshot := reporttest.Healthy()
 	row, err := command(&snapshot.State)
@@ -92,7 +92,7 @@ func TestRemainingVMOutlastsItsLoss(t *testing.T) {
 		t.Errorf("%+v", lost)
 	}
 	down := -1.0
-	guestsDown.Collect(op.Snapshot{}, status, func(value float64, _ ...string) { down = value })
+	guestsDown.Collect(api.Snapshot{}, status, func(value float64, _ ...string) { down = value })
 	isMutable := slices.ContainsFunc(status.Problems, func(p diagnosis.Problem) bool { return p.Kind == "guests" && p.Mutable })
 	if down != 1 || !isMutable {
 		t.Errorf("the metric is %v, and the problem can be muted: %t", down, isMutable)
@@ -158,7 +158,7 @@ func TestLossWithoutAnEffectIsNotListed(t *testing.T) {
 
 func TestMetricIsMissingOnceTheLossIsOver(t *testing.T) {
 	status := statusOfLoss(t, Loss{Down: 1, Running: map[string][]int{"n2": {8}}}, 0)
-	guestsDown.Collect(op.Snapshot{}, status, func(value float64, labels ...string) { t.Errorf("%q: %v", labels, value) })
+	guestsDown.Collect(api.Snapshot{}, status, func(value float64, labels ...string) { t.Errorf("%q: %v", labels, value) })
 }
 
 func TestIncompleteListCoversOnlyTheVMsBeyondItsEnd(t *testing.T) {

@@ -4,18 +4,18 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // OwnUnmonitored lists the front-ends that do not monitor all of their enabled hosts, as reported by their holders.
-const OwnUnmonitored op.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
+const OwnUnmonitored api.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
 
 // MonitoringAlert is raised by the holder of a front-end that does not monitor all of its enabled hosts.
 var MonitoringAlert = diagnosis.Alert{Kind: diagnosis.KindMonitoring, Title: "OpenNebula does not monitor all hosts", Check: checkMonitoring}
 
-func checkMonitoring(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkMonitoring(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, svc := range s.Services {
 		name := core.ServiceName(svc.Name)
 		if svc.State == diagnosis.StateRunning {

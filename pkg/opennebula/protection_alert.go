@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // KindUnprotected is the kind of problem of a front-end whose VMs would not all restart.
@@ -19,7 +19,7 @@ var ProtectionAlert = diagnosis.Alert{Kind: KindUnprotected, Title: "VMs are not
 // ProtectionAdvice is what to do about VMs that are not protected.
 const ProtectionAdvice = "`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template"
 
-func checkProtection(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkProtection(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, summary := range Protections.Of(s.Extra) {
 		if isLeftUnprotected(&snapshot.State, summary) {
 			list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
@@ -66,7 +66,7 @@ func protectionAdvice(s *core.State, summary ProtectionSummary) string {
 }
 
 // addTolerance adds the VMs to the answer whether the cluster can lose a machine.
-func addTolerance(snapshot op.Snapshot, s diagnosis.Status, t *diagnosis.Tolerance) {
+func addTolerance(snapshot api.Snapshot, s diagnosis.Status, t *diagnosis.Tolerance) {
 	for _, summary := range Protections.Of(s.Extra) {
 		vms := summary.VMs
 		t.CoversVMs = t.CoversVMs || vms.Wanted() > 0

@@ -8,17 +8,17 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Protections is the protection of the VMs of each front-end for which keepone restarts them, or should. Missing if there is none.
-const Protections op.Field[[]ProtectionSummary] = "protection"
+const Protections api.Field[[]ProtectionSummary] = "protection"
 
 // OwnProtection contains the newest reading of each front-end, as its holder reports it.
-const OwnProtection op.Field[map[core.ServiceName]ProtectionReading] = "Protection"
+const OwnProtection api.Field[map[core.ServiceName]ProtectionReading] = "Protection"
 
 // ProtectionReading is a summary with the facts that show whether it is still current.
 type ProtectionReading struct {
@@ -60,7 +60,7 @@ var ProtectionStatus = diagnosis.Feature{
 	Tolerance: addTolerance, Alerts: []diagnosis.Alert{ProtectionAlert},
 }
 
-func describeProtection(snapshot op.Snapshot, s *diagnosis.Status) {
+func describeProtection(snapshot api.Snapshot, s *diagnosis.Status) {
 	var all []ProtectionSummary
 	for _, service := range snapshot.State.ServiceNames() {
 		_, restarts := Restarts(&snapshot.State, service)
@@ -75,7 +75,7 @@ func describeProtection(snapshot op.Snapshot, s *diagnosis.Status) {
 }
 
 // currentProtection returns the holder's summary, unless that may be out of date.
-func currentProtection(snapshot op.Snapshot, service core.ServiceName) ProtectionSummary {
+func currentProtection(snapshot api.Snapshot, service core.ServiceName) ProtectionSummary {
 	if !snapshot.Facts.Quorum {
 		return UnknownProtection(service, "the cluster has no quorum")
 	}
@@ -152,7 +152,7 @@ var protectionMetrics = []diagnosis.Metric{
 	{
 		Name: "protection_known", Labels: []string{"service"},
 		Help: "1 if the protection of the VMs is known. Otherwise the other metrics about protection are missing.",
-		Collect: func(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+		Collect: func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 			for _, summary := range Protections.Of(s.Extra) {
 				gauge(diagnosis.Number(summary.Unknown == ""), summary.Service)
 			}
@@ -183,8 +183,8 @@ var protectionMetrics = []diagnosis.Metric{
 }
 
 // collectKnown returns a collector that skips the front-ends without a current result.
-func collectKnown(collect func(ProtectionSummary, diagnosis.Gauge)) func(op.Snapshot, diagnosis.Status, diagnosis.Gauge) {
-	return func(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+func collectKnown(collect func(ProtectionSummary, diagnosis.Gauge)) func(api.Snapshot, diagnosis.Status, diagnosis.Gauge) {
+	return func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 		for _, summary := range Protections.Of(s.Extra) {
 			if summary.Unknown == "" {
 				collect(summary, gauge)

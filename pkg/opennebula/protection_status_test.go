@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
@@ -16,29 +16,29 @@ import (
 func TestStatusShowsNoOutdatedProtection(t *testing.T) {
 	const changed = "unknown: the cluster has changed since the last check."
 	for name, c := range map[string]struct {
-		change    func(*op.Snapshot)
+		change    func(*api.Snapshot)
 		want      string
 		isCurrent bool
 	}{
-		"current":    {func(*op.Snapshot) {}, "23 of 25 VMs are protected.", true},
-		"old":        {func(s *op.Snapshot) { s.Facts.Now = reporttest.At(600) }, "unknown: the last check was 10 min ago.", false},
-		"no reading": {func(s *op.Snapshot) { s.Facts.Own = nil }, "unknown: it has not been checked yet.", false},
-		"no quorum":  {func(s *op.Snapshot) { s.Facts.Quorum = false }, "unknown: the cluster has no quorum.", false},
-		"starting":   {func(s *op.Snapshot) { s.State.Services["front"].Grant.Phase = core.PhaseStarting }, "unknown: the front-end is not running.", false},
-		"lost node": {func(s *op.Snapshot) {
+		"current":    {func(*api.Snapshot) {}, "23 of 25 VMs are protected.", true},
+		"old":        {func(s *api.Snapshot) { s.Facts.Now = reporttest.At(600) }, "unknown: the last check was 10 min ago.", false},
+		"no reading": {func(s *api.Snapshot) { s.Facts.Own = nil }, "unknown: it has not been checked yet.", false},
+		"no quorum":  {func(s *api.Snapshot) { s.Facts.Quorum = false }, "unknown: the cluster has no quorum.", false},
+		"starting":   {func(s *api.Snapshot) { s.State.Services["front"].Grant.Phase = core.PhaseStarting }, "unknown: the front-end is not running.", false},
+		"lost node": {func(s *api.Snapshot) {
 			s.State.Nodes["b"] = core.Node{Name: "b", State: core.NodeDown, BootID: "boot/b"}
 		}, changed, false},
-		"lost host":   {func(s *op.Snapshot) { s.State.Tables[Losses.Name] = map[string]core.Row{"front/kvm7": {}} }, changed, false},
-		"maintenance": {func(s *op.Snapshot) { s.State.Maintenance.On = true }, changed, false},
+		"lost host":   {func(s *api.Snapshot) { s.State.Tables[Losses.Name] = map[string]core.Row{"front/kvm7": {}} }, changed, false},
+		"maintenance": {func(s *api.Snapshot) { s.State.Maintenance.On = true }, changed, false},
 	} {
 		snapshot := reporttest.Healthy()
 		snapshot.State.Tables = map[core.TableName]map[string]core.Row{Setups.Name: {"front": {Version: 1}}}
-		var own op.Own
+		var own api.Own
 		OwnProtection.Set(&own.Extra, map[core.ServiceName]ProtectionReading{"front": {
 			Summary: ProtectionSummary{Service: "front", VMs: ProtectionCounts{Protected: 23, Unprotected: 2, Excluded: 4}},
 			Basis:   ProtectionBasis(&snapshot.State, "front"),
 		}})
-		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+		snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
 		c.change(&snapshot)
 
 		status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{ProtectionStatus})

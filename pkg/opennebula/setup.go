@@ -5,9 +5,9 @@ import (
 	"io"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
@@ -34,7 +34,7 @@ type CheckRequest struct {
 type SetupDone struct {
 	Node   core.NodeName // the holder
 	Did    []string      // sentences
-	Checks []op.Check    // after that. Empty after a removal
+	Checks []api.Check   // after that. Empty after a removal
 	// Unreadable lists the pools of OpenNebula's datastores if keepone's Ceph user is not permitted to read one of them.
 	Unreadable []string `json:",omitempty"`
 }

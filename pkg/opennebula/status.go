@@ -5,23 +5,23 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// What the holder of a front-end reports about it, in op.Own.
+// What the holder of a front-end reports about it, in api.Own.
 const (
 	// OwnRepairs is what is left to repair.
-	OwnRepairs op.Field[map[core.ServiceName]RepairsLeft] = "Repairs"
+	OwnRepairs api.Field[map[core.ServiceName]RepairsLeft] = "Repairs"
 	// OwnDrivers contains a sentence for each driver that can't start.
-	OwnDrivers op.Field[map[core.ServiceName][]string] = "Drivers"
+	OwnDrivers api.Field[map[core.ServiceName][]string] = "Drivers"
 	// OwnFailedUnits contains the units that have failed in the container of a front-end that is starting, or awaits a repair.
-	OwnFailedUnits op.Field[map[core.ServiceName][]string] = "FailedUnits"
+	OwnFailedUnits api.Field[map[core.ServiceName][]string] = "FailedUnits"
 	// OwnUnconnected lists the front-ends whose containers were started by a version without a host socket. They can't
 	// request host fencing.
-	OwnUnconnected op.Field[[]core.ServiceName] = "Unconnected"
+	OwnUnconnected api.Field[[]core.ServiceName] = "Unconnected"
 )
 
 // Status is this feature's part of a status.
@@ -31,7 +31,7 @@ var Status = diagnosis.Feature{
 	Alerts: []diagnosis.Alert{DriverAlert, MonitoringAlert, crashAlert},
 }
 
-func problems(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func problems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	lossProblems(snapshot, s, list)
 	stoppedProblems(snapshot, list)
 	autoSetupProblems(snapshot, list)

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
@@ -16,14 +16,14 @@ import (
 // TestRepairsInStatus: the status says what a failure has left in OpenNebula, as its holder reports it.
 func TestRepairsInStatus(t *testing.T) {
 	left := RepairsLeft{Count: 3, First: "VM web on n1 (UNKNOWN): its host is off"}
-	var own op.Own
+	var own api.Own
 	OwnRepairs.Set(&own.Extra, map[core.ServiceName]RepairsLeft{"one": left})
-	snapshot := op.Snapshot{
+	snapshot := api.Snapshot{
 		State: core.State{
 			Spec:     core.Spec{Nodes: []core.NodeSpec{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}, Services: []core.ServiceSpec{{Name: "one"}}},
 			Services: map[core.ServiceName]core.Service{"one": {Name: "one", Grant: &core.Grant{Node: "n2", Phase: core.PhaseRunning}}},
 		},
-		Facts: op.Facts{Quorum: true, Own: map[core.NodeName]op.Own{"n2": own}},
+		Facts: api.Facts{Quorum: true, Own: map[core.NodeName]api.Own{"n2": own}},
 	}
 	problem := func() string {
 		for _, p := range diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Problems {
@@ -37,7 +37,7 @@ func TestRepairsInStatus(t *testing.T) {
 	if got := problem(); got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
-	snapshot.Facts.Own = map[core.NodeName]op.Own{"n1": snapshot.Facts.Own["n2"]} // an earlier holder
+	snapshot.Facts.Own = map[core.NodeName]api.Own{"n1": snapshot.Facts.Own["n2"]} // an earlier holder
 	if got := problem(); got != "" {
 		t.Errorf("a report of another node counts: %q", got)
 	}
@@ -51,12 +51,12 @@ func TestOwnOfReleasedVersions(t *testing.T) {
 		`"Unconnected":["front"]`:                                     "an older version of keepone has started the container",
 		`"Repairs":{"front":{"Count":1,"First":"host n1"}}`:           "something to repair in OpenNebula: host n1",
 	} {
-		var own op.Own
+		var own api.Own
 		if err := json.Unmarshal([]byte("{"+member+"}"), &own); err != nil {
 			t.Fatal(err)
 		}
 		snapshot := reporttest.Healthy()
-		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+		snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
 		if found := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Problems; len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
 			t.Errorf("%s: %+v", member, found)
 		}
@@ -64,11 +64,11 @@ func TestOwnOfReleasedVersions(t *testing.T) {
 }
 
 // statusWith returns the text of the status of a healthy cluster whose holder reports own.
-func statusWith(t *testing.T, phase core.Phase, own op.Own) (string, diagnosis.Status) {
+func statusWith(t *testing.T, phase core.Phase, own api.Own) (string, diagnosis.Status) {
 	t.Helper()
 	snapshot := reporttest.Healthy()
 	snapshot.State.Services["front"].Grant.Phase = phase
-	snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+	snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
 	status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
 	var text strings.Builder
 	if err := report.StatusText(&text, status, terminal.Style{}); err != nil {
@@ -86,7 +86,7 @@ func TestUnmonitoredHostsInStatus(t *testing.T) {
 		"OpenNebula does not monitor 9 hosts.":                {Unmonitored{Count: 9, Monitored: 2, Hosts: []string{"b"}, Reason: "b is in state error"}, core.SeverityWarning},
 		"OpenNebula monitors none of its enabled hosts.":      {Unmonitored{Count: 2, Hosts: []string{"a", "b"}, Reason: "a is in state error"}, core.SeverityCritical},
 	} {
-		var own op.Own
+		var own api.Own
 		OwnUnmonitored.Set(&own.Extra, map[core.ServiceName]Unmonitored{"front": c.found})
 		text, status := statusWith(t, core.PhaseRunning, own)
 		if !strings.Contains(text, want) || strings.Contains(text, "Nothing is wrong") || status.Problems[0].Severity != c.severity {
@@ -96,7 +96,7 @@ func TestUnmonitoredHostsInStatus(t *testing.T) {
 }
 
 func TestFailedUnitInStatus(t *testing.T) {
-	var own op.Own
+	var own api.Own
 	OwnFailedUnits.Set(&own.Extra, map[core.ServiceName][]string{"front": {"opennebula.service"}})
 	text, _ := statusWith(t, core.PhaseStarting, own)
 	if !strings.Contains(text, "does not start, because opennebula.service has failed in its container") || strings.Contains(text, "Nothing is wrong") {
@@ -109,7 +109,7 @@ func TestFailedUnitInStatus(t *testing.T) {
 
 // What the holder has reported about an earlier run must not be shown for a front-end that is starting again.
 func TestDriversAndMonitoringAreReportedOnlyWhileTheFrontEndRuns(t *testing.T) {
-	var own op.Own
+	var own api.Own
 	OwnDrivers.Set(&own.Extra, map[core.ServiceName][]string{"front": {"one_tm hangs"}})
 	OwnUnmonitored.Set(&own.Extra, map[core.ServiceName]Unmonitored{"front": {Count: 1, Hosts: []string{"b"}, Reason: "b is in state error"}})
 	for phase, want := range map[core.Phase]bool{core.PhaseRunning: true, core.PhaseStarting: false} {
@@ -121,7 +121,7 @@ func TestDriversAndMonitoringAreReportedOnlyWhileTheFrontEndRuns(t *testing.T) {
 }
 
 func TestStartWithoutFaultsHasNoProblemOfOpenNebula(t *testing.T) {
-	if text, _ := statusWith(t, core.PhaseStarting, op.Own{}); strings.Contains(text, "failed in its container") {
+	if text, _ := statusWith(t, core.PhaseStarting, api.Own{}); strings.Contains(text, "failed in its container") {
 		t.Error(text)
 	}
 	if fault := DriverFault(nil); fault != "" {

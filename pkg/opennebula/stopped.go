@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // StoppedVMs contains a row for each front-end whose VMs keepone has shut down because of an outage. The leader adds the VMs
@@ -137,7 +137,7 @@ type Stopping struct {
 }
 
 // stoppedProblems names the VMs that keepone has shut down, and that can't start although they are due.
-func stoppedProblems(snapshot op.Snapshot, list *diagnosis.Problems) {
+func stoppedProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 	state := &snapshot.State
 	for _, service := range state.ServiceNames() {
 		stopped := StoppedOf(state, service)

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // CutOffHosts lists the nodes and hosts whose addresses keepone has put on Ceph's blocklist. Missing if there is none.
-const CutOffHosts op.Field[[]CutOffHost] = "cutOffHosts"
+const CutOffHosts api.Field[[]CutOffHost] = "cutOffHosts"
 
 // CutOffHost is a node or host with a storage fence.
 type CutOffHost struct {
@@ -30,7 +30,7 @@ type CutOffHost struct {
 // slowRelease is how long after its return a node may still be cut off without a problem in the status.
 const slowRelease = 20 * time.Second
 
-func describeStorageFences(snapshot op.Snapshot, s *diagnosis.Status) {
+func describeStorageFences(snapshot api.Snapshot, s *diagnosis.Status) {
 	var all []CutOffHost
 	rows := StorageFences.All(&snapshot.State)
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
@@ -41,7 +41,7 @@ func describeStorageFences(snapshot op.Snapshot, s *diagnosis.Status) {
 	CutOffHosts.Set(&s.Extra, all)
 }
 
-func storageFenceProblems(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func storageFenceProblems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	for _, h := range CutOffHosts.Of(s.Extra) {
 		name := core.NodeName(h.Name)
 		f := diagnosis.Finding{Kind: "storage-fence", Subject: diagnosis.AboutHost(name), Mutable: true}
@@ -90,7 +90,7 @@ func reassignedAddressProblems(state *core.State, fenced core.NodeName, list *di
 }
 
 // leftRunningProblems names the VMs that may need a reboot, for a day after the release of their host.
-func leftRunningProblems(snapshot op.Snapshot, list *diagnosis.Problems) {
+func leftRunningProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 	rows := StorageFences.All(&snapshot.State)
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		fence := rows[name].Value

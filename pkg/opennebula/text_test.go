@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // written returns the output of write on one line, so that tests do not depend on where it wraps.
@@ -20,8 +20,8 @@ func written(t *testing.T, write func(io.Writer) error) string {
 }
 
 func TestFailedSetupChecksAreCountedAndComeLast(t *testing.T) {
-	hook, socket := op.Check{What: "hook", Text: "missing"}, op.Check{What: "socket", OK: true, Text: "responds"}
-	for want, checks := range map[string][]op.Check{
+	hook, socket := api.Check{What: "hook", Text: "missing"}, api.Check{What: "socket", OK: true, Text: "responds"}
+	for want, checks := range map[string][]api.Check{
 		"ok socket: responds keepone can fence OpenNebula's hosts.":   {socket},
 		"ok socket: responds BAD hook: missing 1 of 2 checks failed.": {hook, socket},
 	} {

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // UnconfirmedVMs contains a row for each front-end whose volume was rolled back, restored or claimed.
@@ -52,7 +52,7 @@ func (u Unconfirmed) Has(vm int) bool {
 func (u Unconfirmed) IsEmpty() bool { return len(u.VMs) == 0 && !u.AndAbove }
 
 // unconfirmedProblems names the unconfirmed VMs of each front-end.
-func unconfirmedProblems(snapshot op.Snapshot, list *diagnosis.Problems) {
+func unconfirmedProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 	state := &snapshot.State
 	for _, service := range slices.Sorted(maps.Keys(state.Rows(UnconfirmedVMs.Name))) {
 		for _, group := range UnconfirmedOf(state, core.ServiceName(service)).Groups {
@@ -75,7 +75,7 @@ const rollbackStartTime = time.Minute
 
 // rollbackProblems returns a problem for each front-end that has kept running through a rollback that is over. keepone
 // distrusts its database from the announcement on, and compares it with the hosts only under a later grant.
-func rollbackProblems(snapshot op.Snapshot, list *diagnosis.Problems) {
+func rollbackProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 	state := &snapshot.State
 	for _, name := range state.ServiceNames() {
 		service := state.Services[name]

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func TestStatusNamesARollbackThatWasNotCarriedOut(t *testing.T) {
@@ -34,7 +34,7 @@ func TestStatusNamesARollbackThatWasNotCarriedOut(t *testing.T) {
 		c.change(&state, &service)
 		state.Services = map[core.ServiceName]core.Service{"one": service}
 		got := 0
-		for _, p := range diagnosis.NewStatus(op.Snapshot{State: state, Facts: op.Facts{Now: now}}, []diagnosis.Feature{Status}).Problems {
+		for _, p := range diagnosis.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Now: now}}, []diagnosis.Feature{Status}).Problems {
 			if p.Kind == KindRollbackNotDone {
 				got++
 			}

@@ -3,11 +3,11 @@ package pacemaker
 import (
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 )
 
-// FactsOf is the member of op.Facts. It is missing if keepone manages the cluster.
-const FactsOf op.Field[*Facts] = "Manager"
+// FactsOf is the member of api.Facts. It is missing if keepone manages the cluster.
+const FactsOf api.Field[*Facts] = "Manager"
 
 // Facts is the state of Pacemaker and corosync, where Pacemaker manages the cluster.
 type Facts struct {

@@ -9,12 +9,12 @@ import (
 // The methods of Pacemaker's agents. Stop and demote use none of them, because they need no daemon
 // (I7).
 const (
-	MethodClaim   = "claim"   // Claim → op.Progress lines → Claimed. The claim ends with the connection
+	MethodClaim   = "claim"   // Claim → api.Progress lines → Claimed. The claim ends with the connection
 	MethodWake    = "wake"    // Wake → nothing
 	MethodHealth  = "health"  // → Health
 	MethodProbe   = "probe"   // Probe → Probed
 	MethodPublish = "publish" // Publish → nothing
-	MethodFence   = "fence"   // Fence → op.Progress lines → Fenced
+	MethodFence   = "fence"   // Fence → api.Progress lines → Fenced
 	MethodLeader  = "leader"  // → Leads. By the node protocol, which has MethodFence too
 )
 

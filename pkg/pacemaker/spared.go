@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // OwnSpared says why a daemon holds back Pacemaker's request to fence each node.
-const OwnSpared op.Field[map[core.NodeName]core.Verdict] = "SparedFromPacemaker"
+const OwnSpared api.Field[map[core.NodeName]core.Verdict] = "SparedFromPacemaker"
 
 const kindSpared = "unfenced"
 
@@ -21,7 +21,7 @@ const kindSpared = "unfenced"
 var sparedAlert = diagnosis.Alert{Kind: kindSpared, Title: "Pacemaker is waiting for a fence", After: core.NetworkEventWait + time.Minute, Check: checkSpared}
 
 // checkSpared reports each node that Pacemaker wants fenced, and that keepone leaves on.
-func checkSpared(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkSpared(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	p := StatusOf.Of(s.Extra)
 	if p == nil {
 		return true
@@ -46,7 +46,7 @@ func checkSpared(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Probl
 }
 
 // verdictOn returns the verdict of whichever daemon has got Pacemaker's request.
-func verdictOn(snapshot op.Snapshot, node core.NodeName) core.Verdict {
+func verdictOn(snapshot api.Snapshot, node core.NodeName) core.Verdict {
 	for _, name := range snapshot.State.NodeNames() {
 		verdict, isSpared := OwnSpared.Of(snapshot.Facts.Own[name].Extra)[node]
 		hasExpired := verdict.Waits() && verdict.Until <= snapshot.Facts.Now
@@ -72,7 +72,7 @@ func (p *Cluster) awaitingStart(s diagnosis.Status) []string {
 	return names
 }
 
-func sparedProblem(snapshot op.Snapshot, node core.NodeName, verdict core.Verdict) diagnosis.Finding {
+func sparedProblem(snapshot api.Snapshot, node core.NodeName, verdict core.Verdict) diagnosis.Finding {
 	f := diagnosis.Finding{
 		Kind: kindSpared, Subject: diagnosis.AboutHost(node), FollowsLoss: true,
 		Title:  diagnosis.It("has left Pacemaker's cluster, and is not fenced"),

@@ -5,25 +5,25 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // StatusOf is missing unless Pacemaker manages the cluster.
-const StatusOf op.Field[*Cluster] = "pacemaker"
+const StatusOf api.Field[*Cluster] = "pacemaker"
 
 // Status is this feature's part of a status.
 var Status = diagnosis.Feature{
 	Fields: []diagnosis.Member{StatusOf}, Excludes: excludedNodes, Problems: problems, Print: printCluster,
 	Alerts: []diagnosis.Alert{sparedAlert},
-	Describe: func(snapshot op.Snapshot, s *diagnosis.Status) {
+	Describe: func(snapshot api.Snapshot, s *diagnosis.Status) {
 		StatusOf.Set(&s.Extra, newCluster(FactsOf.Of(snapshot.Facts.Extra)))
 	},
 }
 
 // excludedNodes returns the nodes on which Pacemaker would start nothing, each with the reason.
-func excludedNodes(snapshot op.Snapshot) map[core.NodeName]string {
+func excludedNodes(snapshot api.Snapshot) map[core.NodeName]string {
 	all := map[core.NodeName]string{}
 	if p := newCluster(FactsOf.Of(snapshot.Facts.Extra)); p != nil {
 		for _, n := range p.Nodes {
@@ -35,7 +35,7 @@ func excludedNodes(snapshot op.Snapshot) map[core.NodeName]string {
 	return all
 }
 
-func problems(_ op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func problems(_ api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	p := StatusOf.Of(s.Extra)
 	if p == nil {
 		return

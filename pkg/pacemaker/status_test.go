@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // managed is the healthy cluster, managed by Pacemaker.
-func managed() op.Snapshot {
+func managed() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.State.Spec.Manager = core.ManagerPacemaker
 	FactsOf.Set(&snapshot.Facts.Extra, &Facts{
@@ -34,7 +34,7 @@ func managed() op.Snapshot {
 }
 
 // pacemakerTrouble is Pacemaker without quorum, with disabled, banned and unmanaged resources.
-func pacemakerTrouble() op.Snapshot {
+func pacemakerTrouble() api.Snapshot {
 	snapshot := managed()
 	m := FactsOf.Of(snapshot.Facts.Extra)
 	m.Age, m.Problem, m.DC, m.Stonith, m.Corosync.Quorate = 8*time.Second, "crm_mon did not answer", "", false, false
@@ -47,14 +47,14 @@ func pacemakerTrouble() op.Snapshot {
 }
 
 // pacemakerStopped is a cluster in which Pacemaker was stopped on the only other node.
-func pacemakerStopped() op.Snapshot {
+func pacemakerStopped() api.Snapshot {
 	snapshot := managed()
 	FactsOf.Of(snapshot.Facts.Extra).Nodes[1].Online = false
 	return snapshot
 }
 
 // sparedHolder is a cluster whose holder has lost its management network, and is cut off from its volume.
-func sparedHolder() op.Snapshot {
+func sparedHolder() api.Snapshot {
 	snapshot := managed()
 	FactsOf.Of(snapshot.Facts.Extra).Nodes[0] = NodeFacts{Name: "a", Unclean: true}
 	node := snapshot.State.Nodes["a"]
@@ -66,12 +66,12 @@ func sparedHolder() op.Snapshot {
 	snapshot.State.Services["front"] = service
 	own := snapshot.Facts.Own["b"]
 	OwnSpared.Set(&own.Extra, map[core.NodeName]core.Verdict{"a": {Rule: core.RuleVMsWork, Reason: "its VMs work: its Ceph client of one/one-7 responds"}})
-	snapshot.Facts.Own = map[core.NodeName]op.Own{"b": own}
+	snapshot.Facts.Own = map[core.NodeName]api.Own{"b": own}
 	return snapshot
 }
 
 // pacemakerSilent is a node on which neither Pacemaker nor corosync answers.
-func pacemakerSilent() op.Snapshot {
+func pacemakerSilent() api.Snapshot {
 	snapshot := managed()
 	FactsOf.Set(&snapshot.Facts.Extra, &Facts{Age: -1, Problem: "no Pacemaker answers on this node"})
 	return snapshot
@@ -94,12 +94,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func statusOf(snapshot op.Snapshot) diagnosis.Status {
+func statusOf(snapshot api.Snapshot) diagnosis.Status {
 	return diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
 }
 
 func TestGolden(t *testing.T) {
-	text := func(snapshot op.Snapshot) string { return reporttest.Text(t, report.StatusText, statusOf(snapshot)) }
+	text := func(snapshot api.Snapshot) string { return reporttest.Text(t, report.StatusText, statusOf(snapshot)) }
 	for name, got := range map[string]string{
 		"status-pacemaker.txt": text(managed()), "status-pacemaker-trouble.txt": text(pacemakerTrouble()),
 		"status-pacemaker-silent.txt": text(pacemakerSilent()), "status-pacemaker-left.txt": text(pacemakerStopped()),

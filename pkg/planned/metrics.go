@@ -2,7 +2,7 @@ package planned
 
 import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 )
 
 var metrics = []diagnosis.Metric{
@@ -26,7 +26,7 @@ var metrics = []diagnosis.Metric{
 
 // upsMetric returns a gauge with a value for each UPS. A negative value means that the UPS does not report it.
 func upsMetric(name, help string, value func(UPS) float64) diagnosis.Metric {
-	collect := func(snapshot op.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
+	collect := func(snapshot api.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
 		for _, u := range NewPowerReport(snapshot).Power.UPSes {
 			if value(u) >= 0 {
 				gauge(value(u), u.Name)
@@ -36,21 +36,21 @@ func upsMetric(name, help string, value func(UPS) float64) diagnosis.Metric {
 	return diagnosis.Metric{Name: name, Help: help, Labels: []string{"ups"}, Collect: collect}
 }
 
-func collectShutdown(snapshot op.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
+func collectShutdown(snapshot api.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
 	order := CurrentPower(&snapshot.State).Order
 	gauge(diagnosis.Number(order != nil && order.By == ""), "battery")
 	gauge(diagnosis.Number(order != nil && order.By != "" && !order.Drill), "operator")
 	gauge(diagnosis.Number(order != nil && order.Drill), "drill")
 }
 
-func collectRollState(snapshot op.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
+func collectRollState(snapshot api.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
 	current := CurrentRoll(&snapshot.State).State()
 	for _, state := range []RollState{RollRunning, RollHalted, RollStopping} {
 		gauge(diagnosis.Number(state == current), string(state))
 	}
 }
 
-func collectRollNodes(snapshot op.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
+func collectRollNodes(snapshot api.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
 	if r := CurrentRoll(&snapshot.State); r.Active() {
 		gauge(float64(len(r.Done)), nodeDone)
 		gauge(1, nodeCurrent)

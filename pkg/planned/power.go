@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // The methods of the power plan.
@@ -187,10 +187,10 @@ type UPS struct {
 func (u UPS) LacksMains() bool { return u.State == Battery || u.State == Low }
 
 // OwnUPSes is reported by the leader, and by a node that waits for a start.
-var OwnUPSes op.Field[[]UPS] = "UPSes"
+var OwnUPSes api.Field[[]UPS] = "UPSes"
 
 // OwnStart is reported by a node that has no leader and is about to power the other nodes on.
-var OwnStart op.Field[*LocalStart] = "Start"
+var OwnStart api.Field[*LocalStart] = "Start"
 
 // LocalStart is the progress of a node that starts the cluster without a leader.
 type LocalStart struct {
@@ -201,7 +201,7 @@ type LocalStart struct {
 }
 
 // localStart returns the start that the node of a snapshot carries out alone, or nil.
-func localStart(snapshot op.Snapshot) *Shutdown {
+func localStart(snapshot api.Snapshot) *Shutdown {
 	start := OwnStart.Of(snapshot.Facts.Own[snapshot.Facts.Self].Extra)
 	if snapshot.Facts.Quorum || start == nil {
 		return nil
@@ -232,7 +232,7 @@ type PowerReport struct {
 }
 
 // NewPowerReport returns the state of the batteries.
-func NewPowerReport(snapshot op.Snapshot) PowerReport {
+func NewPowerReport(snapshot api.Snapshot) PowerReport {
 	power := CurrentPower(&snapshot.State)
 	reader := snapshot.Facts.Leader
 	if snapshot.Facts.FromFollower {

@@ -7,14 +7,14 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // addPowerProblems adds what the UPSes report now, and what keepone does about it.
-func addPowerProblems(snapshot op.Snapshot, list *diagnosis.Problems) {
+func addPowerProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 	power := CurrentPower(&snapshot.State)
 	status := NewPowerReport(snapshot).Power
 	if start := localStart(snapshot); start != nil {

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -21,7 +21,7 @@ type powerCase struct {
 	configured bool
 }
 
-func (c powerCase) snapshot(t *testing.T) op.Snapshot {
+func (c powerCase) snapshot(t *testing.T) api.Snapshot {
 	led := requeststest.NewLed(t, core.Level)
 	if c.configured {
 		led.Has.Spec.Power = &core.PowerSpec{}
@@ -31,17 +31,17 @@ func (c powerCase) snapshot(t *testing.T) op.Snapshot {
 		t.Fatal(err)
 	}
 	led.Apply(command)
-	var own, leaders op.Own
+	var own, leaders api.Own
 	OwnStart.Set(&own.Extra, c.start)
-	facts := op.Facts{Self: "n1", Leader: "n2", Quorum: true}
+	facts := api.Facts{Self: "n1", Leader: "n2", Quorum: true}
 	if c.noLeader {
-		facts = op.Facts{Self: "n1", FromFollower: true}
+		facts = api.Facts{Self: "n1", FromFollower: true}
 		OwnUPSes.Set(&own.Extra, c.upses)
 	} else {
 		OwnUPSes.Set(&leaders.Extra, c.upses)
 	}
-	facts.Own = map[core.NodeName]op.Own{"n1": own, "n2": leaders}
-	return op.Snapshot{State: led.State(), Facts: facts}
+	facts.Own = map[core.NodeName]api.Own{"n1": own, "n2": leaders}
+	return api.Snapshot{State: led.State(), Facts: facts}
 }
 
 func TestWhatOperatorsReadAboutThePower(t *testing.T) {

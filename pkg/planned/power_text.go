@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // This file contains the phrases about batteries that the history, the status and the web page share.
@@ -86,7 +86,7 @@ type StartNotice struct {
 }
 
 // NoticeOfStart returns the notice of a node that starts the cluster alone. It returns false if the node does not do that.
-func NoticeOfStart(own op.Own) (StartNotice, bool) {
+func NoticeOfStart(own api.Own) (StartNotice, bool) {
 	start := OwnStart.Of(own.Extra)
 	if start == nil {
 		return StartNotice{}, false

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func TestCommandLineIsQuotedForAShell(t *testing.T) {
@@ -254,7 +254,7 @@ func TestStatusShowsTheRoll(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		snapshot := op.Snapshot{State: core.State{Level: core.Level, Tables: map[core.TableName]map[string]core.Row{RollTable.Name: {Key: {Value: string(row)}}}}}
+		snapshot := api.Snapshot{State: core.State{Level: core.Level, Tables: map[core.TableName]map[string]core.Row{RollTable.Name: {Key: {Value: string(row)}}}}}
 		status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
 		got := ""
 		for _, p := range status.Problems {

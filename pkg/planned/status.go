@@ -2,14 +2,14 @@ package planned
 
 import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 )
 
 var (
 	// RollOf is the roll that has not ended. Missing if there is none.
-	RollOf op.Field[*RollStatus] = "roll"
+	RollOf api.Field[*RollStatus] = "roll"
 	// PowerOf has the batteries. Missing without [power], unless an orderly stop runs.
-	PowerOf op.Field[*PowerStatus] = "power"
+	PowerOf api.Field[*PowerStatus] = "power"
 )
 
 // Status is this feature's part of a status.
@@ -18,7 +18,7 @@ var Status = diagnosis.Feature{
 	Metrics: metrics,
 }
 
-func describe(snapshot op.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 	if r := CurrentRoll(&snapshot.State); r.Active() {
 		RollOf.Set(&s.Extra, newRollStatus(r))
 	}
@@ -35,7 +35,7 @@ const (
 	KindRoll = "roll"
 )
 
-func problems(snapshot op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+func problems(snapshot api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
 	addRollProblem(CurrentRoll(&snapshot.State), list)
 	addUPSFindings(snapshot, list)
 	addPowerProblems(snapshot, list)

@@ -4,12 +4,12 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // OwnUPSCheck is reported by every node, because any node may be the leader in an outage, or the first to boot.
-var OwnUPSCheck op.Field[*UPSCheck] = "UPSCheck"
+var OwnUPSCheck api.Field[*UPSCheck] = "UPSCheck"
 
 // UPSCheck is the result of one node's newest check of the UPSes.
 type UPSCheck struct {

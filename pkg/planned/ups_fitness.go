@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -354,7 +354,7 @@ func (a *assessment) checkClients(f UPSFacts, logsIn bool) {
 
 // currentUPSFindings returns the findings from the reports of the nodes. It leaves out a UPS that no node can read,
 // because the leader's own reading shows that sooner.
-func currentUPSFindings(snapshot op.Snapshot) []UPSFinding {
+func currentUPSFindings(snapshot api.Snapshot) []UPSFinding {
 	checks := map[core.NodeName]*UPSCheck{}
 	for node, own := range snapshot.Facts.Own {
 		check := OwnUPSCheck.Of(own.Extra)
@@ -368,7 +368,7 @@ func currentUPSFindings(snapshot op.Snapshot) []UPSFinding {
 }
 
 // addUPSFindings adds a problem for each finding.
-func addUPSFindings(snapshot op.Snapshot, list *diagnosis.Problems) {
+func addUPSFindings(snapshot api.Snapshot, list *diagnosis.Problems) {
 	for _, f := range currentUPSFindings(snapshot) {
 		rank := diagnosis.RankNotice
 		if f.Severity == core.SeverityWarning {

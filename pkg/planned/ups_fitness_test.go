@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -37,12 +37,12 @@ func (s *upsSite) checks() map[core.NodeName]*UPSCheck {
 	}
 }
 
-func (s *upsSite) snapshot() op.Snapshot {
+func (s *upsSite) snapshot() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.State.Spec.Power = s.power
-	snapshot.Facts.Own = map[core.NodeName]op.Own{}
+	snapshot.Facts.Own = map[core.NodeName]api.Own{}
 	for node, check := range s.checks() {
-		var own op.Own
+		var own api.Own
 		OwnUPSCheck.Set(&own.Extra, check)
 		snapshot.Facts.Own[node] = own
 	}

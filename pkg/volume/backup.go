@@ -8,23 +8,23 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
-// MethodBackup backs a volume up: BackupRequest → op.Progress lines → BackupDone.
+// MethodBackup backs a volume up: BackupRequest → api.Progress lines → BackupDone.
 const MethodBackup = "backup"
 
 // handleBackups adds the methods and the work of backups to the request server.
 func (s *Server) handleBackups() {
-	requests.Handle(s.Server, MethodBackup, api.AccessChange, s.backup)
-	requests.Handle(s.Server, MethodListBackups, api.AccessRead, s.listBackups)
-	requests.Handle(s.Server, MethodPrepareBackups, api.AccessChange, s.prepareBackups)
-	requests.Handle(s.Server, MethodBackupKey, api.AccessChange, s.backupKey)
+	requests.Handle(s.Server, MethodBackup, rpc.AccessChange, s.backup)
+	requests.Handle(s.Server, MethodListBackups, rpc.AccessRead, s.listBackups)
+	requests.Handle(s.Server, MethodPrepareBackups, rpc.AccessChange, s.prepareBackups)
+	requests.Handle(s.Server, MethodBackupKey, rpc.AccessChange, s.backupKey)
 	requests.HandleWork(s.Server, workBackup, s.backupHere)
 	requests.HandleWork(s.Server, workBackupSnapshot, s.takeForBackup)
 }
@@ -112,7 +112,7 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 	case spec == nil:
 		return nil, requests.NoService(request.Service)
 	case request.Place == (core.BackupPlace{}) && spec.Backup.Place.To == "":
-		return nil, api.Refuse("the cluster document has no [service.backup] destination for %s: specify one with --to", request.Service)
+		return nil, rpc.Refuse("the cluster document has no [service.backup] destination for %s: specify one with --to", request.Service)
 	case request.Place == (core.BackupPlace{}):
 		request.Place = spec.Backup.Place
 	}
@@ -125,13 +125,13 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 		}
 	}
 	if request.FullAfter < 0 || request.Keep < 1 {
-		return nil, api.Refuse("at least one full backup has to be kept")
+		return nil, rpc.Refuse("at least one full backup has to be kept")
 	}
 	if err := s.mayBackUpLUN(spec.Volume, state.Services[request.Service]); err != nil {
 		return nil, err
 	}
 	if err := request.Place.Check(); err != nil {
-		return nil, api.Refuse("%v", err)
+		return nil, rpc.Refuse("%v", err)
 	}
 	place, err := config.OpenPlace(request.Place, s.unseal)
 	if err != nil {
@@ -201,7 +201,7 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 	failure := fault.WithCode(err, fault.CodeBusy, fault.CodeBackupTarget)
 	if failure != nil && !b.taken {
 		b.busy = failure.Code == fault.CodeBusy
-		return BackupDone{}, api.Refuse("%s", failure.Message)
+		return BackupDone{}, rpc.Refuse("%s", failure.Message)
 	}
 	b.recordResult(ctx, err)
 	if err != nil {

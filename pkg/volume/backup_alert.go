@@ -5,17 +5,17 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // backupAlert is raised by the node on which a scheduled backup fails. The status shows it once the backup is late.
 var backupAlert = diagnosis.Alert{Kind: diagnosis.KindBackup, Title: "Backup failed", Check: checkBackups}
 
-func checkBackups(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkBackups(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, svc := range s.Services {
 		list.Report(diagnosis.RankMinor, backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
 	}
@@ -23,14 +23,14 @@ func checkBackups(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Prob
 }
 
 // doctorBackups returns the lines of `keepone doctor` about backups. They fail if the status has a problem.
-func (s *Server) doctorBackups(ctx context.Context) []op.Check {
-	snapshot := op.Snapshot{State: s.Cluster.State(), Facts: op.Facts{At: clock.Now(ctx)}}
+func (s *Server) doctorBackups(ctx context.Context) []api.Check {
+	snapshot := api.Snapshot{State: s.Cluster.State(), Facts: api.Facts{At: clock.Now(ctx)}}
 	results := backupTable.All(&snapshot.State)
-	var checks []op.Check
+	var checks []api.Check
 	for _, spec := range snapshot.State.Spec.Services {
 		name := string(spec.Name)
 		newest := newestBackup(snapshot, spec.Name, results[name].Value)
-		check := op.Check{What: "backup of " + name}
+		check := api.Check{What: "backup of " + name}
 		findings := backupProblems(&snapshot.State, name, newest)
 		if damage, has := damageOf(&snapshot.State, spec.Name); has && damage.isUrgent() {
 			findings = append(findings, damage.finding(name))
@@ -39,7 +39,7 @@ func (s *Server) doctorBackups(ctx context.Context) []op.Check {
 		case len(findings) > 0:
 			check.Text = checkText(findings[0])
 			if !hasRun(snapshot.State.Services[spec.Name]) {
-				check.Needs = op.NeedsImage
+				check.Needs = api.NeedsImage
 			}
 		case newest != nil && newest.Time != "":
 			check.OK = true
@@ -50,7 +50,7 @@ func (s *Server) doctorBackups(ctx context.Context) []op.Check {
 		checks = append(checks, check)
 	}
 	for _, f := range unsavedKeys(&snapshot.State) {
-		checks = append(checks, op.Check{What: "key of backups", Text: checkText(f)})
+		checks = append(checks, api.Check{What: "key of backups", Text: checkText(f)})
 	}
 	return checks
 }

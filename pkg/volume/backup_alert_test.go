@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -48,7 +48,7 @@ func TestServiceWithoutBackup(t *testing.T) {
 			}
 			s := &Server{Server: &requests.Server{Cluster: &requeststest.OneMember{Has: snapshot.State}}}
 			checks := s.doctorBackups(t.Context())
-			if slices.ContainsFunc(checks, func(check op.Check) bool { return !check.OK }) != (c.advice != "") {
+			if slices.ContainsFunc(checks, func(check api.Check) bool { return !check.OK }) != (c.advice != "") {
 				t.Errorf("doctor has %+v", checks)
 			}
 		})

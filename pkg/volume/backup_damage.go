@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -29,7 +29,7 @@ const kindDamage = "backup-damage"
 
 var damageAlert = diagnosis.Alert{Kind: kindDamage, Title: "Backups damaged", After: time.Minute, Check: checkDamage}
 
-func checkDamage(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkDamage(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
 	for _, svc := range s.Services {
 		if d, has := damageOf(&snapshot.State, core.ServiceName(svc.Name)); has && d.isUrgent() {
 			list.Report(diagnosis.RankMinor, d.finding(svc.Name))

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -144,7 +144,7 @@ func (s *Server) backupKey(ctx context.Context, _ requests.Caller, request KeyRe
 		return key, err
 	}
 	if key.Key == "" || !containsKeys(request.Saved, key.Key) {
-		return BackupKey{}, api.Refuse("that is not the key of %s, or not each of its keys", request.To)
+		return BackupKey{}, rpc.Refuse("that is not the key of %s, or not each of its keys", request.To)
 	}
 	key.IsSaved = true
 	return key, s.CommitChange(ctx, func(state *core.State) (core.Command, error) {

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -74,7 +74,7 @@ func (k *keyTest) keyOfBackup() (string, error) {
 
 // problems returns the status's problems of backups, as a caller sees them.
 func (k *keyTest) problems() string {
-	snapshot := op.Snapshot{State: requests.WithoutSecrets(k.cluster.State())}
+	snapshot := api.Snapshot{State: requests.WithoutSecrets(k.cluster.State())}
 	status := diagnosis.Status{Services: []diagnosis.Service{{Name: "one"}}}
 	var list diagnosis.Problems
 	problems(snapshot, status, &list)
@@ -99,7 +99,7 @@ func TestKeyIsAProblemUntilItIsSaved(t *testing.T) {
 		t.Error("the key is not sealed")
 	}
 	other, _ := backup.NewKey()
-	if _, err := k.backupKey(t.Context(), requests.Caller{}, KeyRequest{To: k.place.To, Saved: other}, nil); !api.IsRefused(err) || k.problems() == "" {
+	if _, err := k.backupKey(t.Context(), requests.Caller{}, KeyRequest{To: k.place.To, Saved: other}, nil); !rpc.IsRefused(err) || k.problems() == "" {
 		t.Errorf("another key counts as saved: %v", err)
 	}
 	if _, err := k.backupKey(t.Context(), requests.Caller{}, KeyRequest{To: k.place.To + "/", Saved: prepared.Key}, nil); err != nil {
@@ -110,7 +110,7 @@ func TestKeyIsAProblemUntilItIsSaved(t *testing.T) {
 	}
 
 	rebuilt := newKeyTest(t, core.Level, k.place.To)
-	if _, err := rebuilt.prepare(""); !api.IsRefused(err) {
+	if _, err := rebuilt.prepare(""); !rpc.IsRefused(err) {
 		t.Errorf("another cluster without the key: %v", err)
 	}
 	_, err = rebuilt.prepare(prepared.Key)
@@ -140,7 +140,7 @@ func TestEncryptedDirectoryNeverBecomesPlain(t *testing.T) {
 	if _, err := backup.Prepare(k.place.To, ""); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := k.prepare(""); !api.IsRefused(err) || !strings.Contains(err.Error(), "should be encrypted") {
+	if _, err := k.prepare(""); !rpc.IsRefused(err) || !strings.Contains(err.Error(), "should be encrypted") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -150,7 +150,7 @@ func TestNoEncryptionBeforeTheFinalization(t *testing.T) {
 	if prepared, err := k.prepare(""); err != nil || prepared.Key != "" {
 		t.Errorf("older nodes can't use the directory: %v", err)
 	}
-	if _, err := k.prepareDirectory(t.Context(), BackupJob{Place: k.place, Encrypt: true}, nil); !api.IsRefused(err) {
+	if _, err := k.prepareDirectory(t.Context(), BackupJob{Place: k.place, Encrypt: true}, nil); !rpc.IsRefused(err) {
 		t.Errorf("a conversion: %v", err)
 	}
 	k.cluster.Change(func(s *core.State) { s.Level = core.Level })

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -45,7 +45,7 @@ func (s *Server) listBackups(ctx context.Context, _ requests.Caller, request Lis
 	case spec == nil:
 		return BackupList{}, requests.NoService(request.Service)
 	case spec.Backup.Place.To == "":
-		return BackupList{}, api.Refuse("the cluster document has no [service.backup] destination for %s", request.Service)
+		return BackupList{}, rpc.Refuse("the cluster document has no [service.backup] destination for %s", request.Service)
 	}
 	place, err := s.openPlace(spec.Backup.Place)
 	if err != nil {
@@ -58,7 +58,7 @@ func (s *Server) listBackups(ctx context.Context, _ requests.Caller, request Lis
 	case err != nil && ctx.Err() != nil:
 		return BackupList{}, fmt.Errorf("%s has not responded within %s", spec.Backup.Place, listTimeout)
 	case err != nil:
-		return BackupList{}, api.Refuse("%s", publicText(err.Error())) // every caller with read access gets this
+		return BackupList{}, rpc.Refuse("%s", publicText(err.Error())) // every caller with read access gets this
 	}
 	return list, nil
 }

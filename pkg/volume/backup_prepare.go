@@ -9,13 +9,13 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// MethodPrepareBackups prepares a destination, without a backup: PrepareRequest → op.Progress lines → Prepared.
+// MethodPrepareBackups prepares a destination, without a backup: PrepareRequest → api.Progress lines → Prepared.
 const MethodPrepareBackups = "backup-prepare"
 
 // PrepareRequest prepares a new destination, or encrypts a plain directory. It needs no volume.
@@ -35,13 +35,13 @@ const prepareTimeout = 5 * time.Minute
 
 func (s *Server) prepareBackups(ctx context.Context, _ requests.Caller, request PrepareRequest, send func(any) error) (Prepared, error) {
 	if err := request.Place.Check(); err != nil {
-		return Prepared{}, api.Refuse("%v", err)
+		return Prepared{}, rpc.Refuse("%v", err)
 	}
 	state := s.Cluster.State()
 	isDirectory := request.Place.IsDirectory()
 	switch {
 	case request.Encrypt && !isDirectory:
-		return Prepared{}, api.Refuse("only a directory can be encrypted")
+		return Prepared{}, rpc.Refuse("only a directory can be encrypted")
 	case !isDirectory && state.Spec.Service(request.Service) == nil:
 		return Prepared{}, requests.NoService(request.Service)
 	}
@@ -65,7 +65,7 @@ func (s *Server) prepareDirectory(ctx context.Context, job BackupJob, say func(s
 	path, supplied := job.Place.To, job.Place.Key
 	if state.Level < core.LevelSafeDefaults {
 		if job.Encrypt || supplied != "" {
-			return Prepared{}, api.Refuse("older versions can't read encrypted backups: run `keepone upgrade finalize` first")
+			return Prepared{}, rpc.Refuse("older versions can't read encrypted backups: run `keepone upgrade finalize` first")
 		}
 		return s.runPrepare(ctx, job, say)
 	}
@@ -110,7 +110,7 @@ func (s *Server) runPrepare(ctx context.Context, job BackupJob, say func(string)
 		return nil
 	})
 	if failure := fault.WithCode(err, fault.CodeBackupTarget); failure != nil && !hasBegun {
-		return Prepared{}, api.Refuse("%s", failure.Message)
+		return Prepared{}, rpc.Refuse("%s", failure.Message)
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return Prepared{}, fmt.Errorf("%s has not responded within %s", job.Place, prepareTimeout)

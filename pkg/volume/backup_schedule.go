@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -23,7 +23,7 @@ const (
 )
 
 // scheduler is the caller of scheduled backups.
-var scheduler = requests.Caller{Name: "the schedule", Access: api.AccessChange}
+var scheduler = requests.Caller{Name: "the schedule", Access: rpc.AccessChange}
 
 // backupAttempts is what a leader remembers of the scheduled backups of one service.
 type backupAttempts struct {
@@ -99,7 +99,7 @@ func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) bo
 			return false
 		}
 		failures.add(node, err.Error())
-		if !api.IsRefused(err) {
+		if !rpc.IsRefused(err) {
 			break
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -72,7 +72,7 @@ func (c *scheduleTest) call(_ context.Context, node core.NodeName, _ string, _, 
 		*resp.(*requests.HolderAnswer) = requests.HolderAnswer{Ended: true, Result: result}
 		return err
 	default:
-		*resp.(*requests.HolderAnswer) = requests.HolderAnswer{Ended: true, Error: api.Refuse("%s", answer)}
+		*resp.(*requests.HolderAnswer) = requests.HolderAnswer{Ended: true, Error: rpc.Refuse("%s", answer)}
 		return nil
 	}
 }
@@ -149,8 +149,8 @@ func runSchedule(t *testing.T, cluster *scheduleTest, limit time.Duration) {
 	live := core.NodeView{Live: core.LiveOnline}
 	s := handled(&Server{Server: &requests.Server{
 		Node: "n1", Cluster: cluster, Log: slog.New(slog.NewTextHandler(io.Discard, nil)), Token: func() string { return "t" }, Call: cluster.call,
-		Facts: func(context.Context) op.Facts {
-			return op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"n1": live, "n2": live, "n3": live, "n4": live}}}
+		Facts: func(context.Context) api.Facts {
+			return api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"n1": live, "n2": live, "n3": live, "n4": live}}}
 		},
 	}})
 	ctx, cancel := context.WithTimeout(t.Context(), limit)

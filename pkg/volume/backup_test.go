@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -42,7 +42,7 @@ func TestBackupLeavesOneSnapshot(t *testing.T) {
 		fail    error // to take the snapshot
 		helper  func(job BackupJob, each func(BackupNews) error) error
 		left    string
-		code    api.Code
+		code    rpc.Code
 		refused bool
 		text    string
 	}{
@@ -83,7 +83,7 @@ func TestBackupLeavesOneSnapshot(t *testing.T) {
 			}
 			b.snapshots = image
 			_, err = b.run(t.Context(), func(string) {})
-			if got := fmt.Sprint(err); (err != nil) != (c.text != "") || !strings.Contains(got, c.text) || (api.CodeOf(err) == api.CodeRefused) != c.refused {
+			if got := fmt.Sprint(err); (err != nil) != (c.text != "") || !strings.Contains(got, c.text) || (rpc.CodeOf(err) == rpc.CodeRefused) != c.refused {
 				t.Errorf("error %v", err)
 			}
 			if got := strings.Join(image.names, " "); got != c.left {
@@ -121,7 +121,7 @@ func TestBackupRequest(t *testing.T) {
 		"has to be kept": {Service: "one", Place: core.BackupPlace{To: "/mnt"}},
 	} {
 		_, err := (handled(&Server{Server: &requests.Server{Cluster: backedUp{}}})).newBackup(requests.Caller{}, request)
-		if api.CodeOf(err) != api.CodeRefused || !strings.Contains(err.Error(), text) {
+		if rpc.CodeOf(err) != rpc.CodeRefused || !strings.Contains(err.Error(), text) {
 			t.Errorf("%+v: %v", request, err)
 		}
 	}

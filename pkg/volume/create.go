@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -18,7 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
-// MethodCreate creates, restores or claims a volume: CreateRequest → op.Progress lines → nothing.
+// MethodCreate creates, restores or claims a volume: CreateRequest → api.Progress lines → nothing.
 const MethodCreate = "volume"
 
 // CreateRequest makes or claims the volume of a stopped service.
@@ -109,9 +109,9 @@ func (s *Server) jobOfStopped(state *core.State, name core.ServiceName) (Job, er
 	case spec == nil:
 		return Job{}, requests.NoService(name)
 	case g != nil && state.Nodes[g.Node].State == core.NodeDown:
-		return Job{}, api.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", name, g.Node)
+		return Job{}, rpc.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", name, g.Node)
 	case g != nil:
-		return Job{}, api.Refuse("service %q is held by %s: `keepone service stop %s` first", name, g.Node, name)
+		return Job{}, rpc.Refuse("service %q is held by %s: `keepone service stop %s` first", name, g.Node, name)
 	}
 	return Job{
 		Volume: storage.Volume{
@@ -136,13 +136,13 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 	hasSource := request.From != "" || request.Debian != ""
 	switch {
 	case request.Adoption != "" && !service.Stopped:
-		return Job{}, api.Refuse("service %q would start during its adoption: `keepone service stop %[1]s` first", request.Service)
+		return Job{}, rpc.Refuse("service %q would start during its adoption: `keepone service stop %[1]s` first", request.Service)
 	case isCreate && (!hasSource || request.Size == 0):
-		return Job{}, api.Refuse("a volume needs --size, and --from or --debian")
+		return Job{}, rpc.Refuse("a volume needs --size, and --from or --debian")
 	case request.Restore != nil && cmp.Or(request.Restore.To, spec.Backup.Place.To) == "":
-		return Job{}, api.Refuse("the cluster document has no [service.backup] for %s: specify the location of its backups with --from", request.Service)
+		return Job{}, rpc.Refuse("the cluster document has no [service.backup] for %s: specify the location of its backups with --from", request.Service)
 	case request.Size > 0 && request.Size < smallestXFS && spec.Volume.FS == "xfs":
-		return Job{}, api.Refuse("XFS needs a volume of %d MiB or more", smallestXFS>>20)
+		return Job{}, rpc.Refuse("XFS needs a volume of %d MiB or more", smallestXFS>>20)
 	}
 	switch {
 	case request.Claim:
@@ -224,7 +224,7 @@ func (s *Server) runRecorded(ctx context.Context, service core.ServiceName, what
 	outcome := "done"
 	switch {
 	case errors.Is(err, worker.ErrControl):
-		err = &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; `keepone status` shows whether it was done"}
+		err = &rpc.Error{Code: rpc.CodeUnknown, Message: err.Error() + "; `keepone status` shows whether it was done"}
 		outcome = "outcome unknown: " + err.Error()
 	case err != nil:
 		outcome = "not done: " + err.Error()
@@ -248,7 +248,7 @@ func (s *Server) beginVolumeJob(ctx context.Context, c requests.Caller, request 
 // restoreError returns the error of a restore as a refusal if nothing was done.
 func restoreError(err error) error {
 	if failure := fault.WithCode(err, fault.CodeImageExists, fault.CodeBackupTarget); failure != nil {
-		return api.Refuse("%s", failure.Message)
+		return rpc.Refuse("%s", failure.Message)
 	}
 	return err
 }

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -76,7 +76,7 @@ func TestOnlyACheckedJobTurnsTheVolumeBack(t *testing.T) {
 		for _, outcome := range []string{"refused", "started meanwhile", "checked"} {
 			synctest.Test(t, func(t *testing.T) {
 				s, v := newWithVolume(t)
-				if _, err := s.Do(t.Context(), operator, op.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore); err != nil {
+				if _, err := s.Do(t.Context(), operator, api.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore); err != nil {
 					t.Fatal(err)
 				}
 				v.Led.Lock()

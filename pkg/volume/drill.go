@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -59,10 +59,10 @@ func (s *Server) drillRestore(ctx context.Context, c requests.Caller, request Dr
 		request.From = &spec.Backup.Place
 	}
 	if request.From.To == "" {
-		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] destination for %s: specify the location of its backups with --from", request.Service)
+		return RestoreDrilled{}, rpc.Refuse("the cluster document has no [service.backup] destination for %s: specify the location of its backups with --from", request.Service)
 	}
 	if err := request.From.Check(); err != nil {
-		return RestoreDrilled{}, api.Refuse("%v", err)
+		return RestoreDrilled{}, rpc.Refuse("%v", err)
 	}
 	node, err := s.rehearsalNode(ctx, request.Service)
 	if err != nil {
@@ -103,7 +103,7 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, request Dri
 		answer.Age = began.Sub(result.Backup)
 	}
 	if errors.Is(err, rehearsal.ErrBusy) {
-		return answer, api.Refuse("%s is already rehearsing %s: wait until that has finished", s.Node, request.Service)
+		return answer, rpc.Refuse("%s is already rehearsing %s: wait until that has finished", s.Node, request.Service)
 	}
 	outcome := "passed with the backup of " + result.Backup.UTC().Format(time.RFC3339)
 	switch {
@@ -133,7 +133,7 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, request Dri
 func (s *Server) drillError(err, left error) error {
 	failure := fault.WithCode(err, fault.CodeBackupTarget, fault.CodeVolumeFull, fault.CodeImageExists)
 	if failure != nil && left == nil {
-		return api.Refuse("on %s: %s", s.Node, failure.Message)
+		return rpc.Refuse("on %s: %s", s.Node, failure.Message)
 	}
 	return errors.Join(err, leftOf(err, left))
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"path/filepath"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// MethodExport does a step of `keepone leave` with the volume of a stopped service: ExportRequest → op.Progress lines → nothing.
+// MethodExport does a step of `keepone leave` with the volume of a stopped service: ExportRequest → api.Progress lines → nothing.
 const MethodExport = "volume-export"
 
 // ExportRequest copies a volume into a container of LXC, or retires the volume.
@@ -53,11 +53,11 @@ func (s *Server) export(ctx context.Context, c requests.Caller, request ExportRe
 	case err != nil:
 		return struct{}{}, err
 	case !state.Services[request.Service].Stopped:
-		return struct{}{}, api.Refuse("service %q could start at any time: `keepone service stop %[1]s` first", request.Service)
+		return struct{}{}, rpc.Refuse("service %q could start at any time: `keepone service stop %[1]s` first", request.Service)
 	case len(request.Copy.ID) != CopyIDLength:
-		return struct{}{}, api.Refuse("%q is not the ID of a copy", request.Copy.ID)
+		return struct{}{}, rpc.Refuse("%q is not the ID of a copy", request.Copy.ID)
 	case !filepath.IsAbs(request.Dir):
-		return struct{}{}, api.Refuse("%q is not an absolute path", request.Dir)
+		return struct{}{}, rpc.Refuse("%q is not an absolute path", request.Dir)
 	}
 	what := "copy its volume to " + request.Dir
 	if request.Retire {

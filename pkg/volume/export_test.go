@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -16,7 +16,7 @@ func TestOneRetirementAtATime(t *testing.T) {
 	for _, level := range []int{core.LevelSafeDefaults - 1, core.Level} {
 		synctest.Test(t, func(t *testing.T) {
 			s, v := newWithVolume(t)
-			if _, err := s.Do(t.Context(), operator, op.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore); err != nil {
+			if _, err := s.Do(t.Context(), operator, api.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore); err != nil {
 				t.Fatal(err)
 			}
 			v.Led.Lock()
@@ -39,7 +39,7 @@ func TestOneRetirementAtATime(t *testing.T) {
 				}
 				return nil
 			}
-			if first := retire("AAAAAAAA"); first != nil || !api.IsRefused(second) {
+			if first := retire("AAAAAAAA"); first != nil || !rpc.IsRefused(second) {
 				t.Errorf("level %d: the first returns %v, and the second %v", level, first, second)
 			}
 			if left := v.State().Operations; len(left) != 1 {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
-// MethodGrow grows a volume: GrowRequest → op.Progress lines → Grown.
+// MethodGrow grows a volume: GrowRequest → api.Progress lines → Grown.
 const MethodGrow = "volume-grow"
 
 // GrowRequest requests a larger volume.
@@ -52,7 +52,7 @@ const growTimeout = 5 * time.Minute
 // growVolume grows a service's volume. Its holder does that, or this node if no node holds the service.
 func (s *Server) growVolume(ctx context.Context, c requests.Caller, request GrowRequest, send func(any) error) (Grown, error) {
 	if request.Size == 0 {
-		return Grown{}, api.Refuse("a volume can't have size 0: specify --size, such as 60G")
+		return Grown{}, rpc.Refuse("a volume can't have size 0: specify --size, such as 60G")
 	}
 	holder, err := s.HolderOf(request.Service)
 	if err != nil {
@@ -76,7 +76,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 		return Grown{}, requests.NoService(request.Service)
 	}
 	if !s.growing.TryLock() {
-		return Grown{}, api.Refuse("%s is already growing a volume: repeat the command when that has finished", s.Node)
+		return Grown{}, rpc.Refuse("%s is already growing a volume: repeat the command when that has finished", s.Node)
 	}
 	defer s.growing.Unlock()
 	growing, err := s.Begin(ctx, by, core.OperationGrow, request.Service, "")
@@ -92,7 +92,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 	if g := state.Services[request.Service].Grant; g == nil || g.Node != s.Node {
 		job.Grow.Run = "" // a record here is of an earlier run
 		if g != nil && spec.Volume.LUN != "" {
-			return Grown{}, api.Refuse("%s has moved to %s: repeat the command", request.Service, g.Node)
+			return Grown{}, rpc.Refuse("%s has moved to %s: repeat the command", request.Service, g.Node)
 		}
 	}
 	var grown Grown
@@ -112,9 +112,9 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 	case err == nil:
 		return grown, nil
 	case refusesGrowth(err):
-		return grown, api.Refuse("%v", err)
+		return grown, rpc.Refuse("%v", err)
 	case errors.Is(err, worker.ErrControl):
-		return grown, &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; repeat the command, which completes what is left"}
+		return grown, &rpc.Error{Code: rpc.CodeUnknown, Message: err.Error() + "; repeat the command, which completes what is left"}
 	}
 	return grown, fmt.Errorf("%w. Repeat the command, which completes what is left", err)
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -36,18 +36,18 @@ func TestGrowVolume(t *testing.T) {
 		request GrowRequest
 		fails   error
 		want    string // a part of the job, or of the error
-		code    api.Code
+		code    rpc.Code
 		event   string
 	}{
 		{"held here", held("n1"), GrowRequest{Size: 2 << 20}, nil, `Run:/run/keepone`, "", "from 1 to 2 MiB, requested by root on n1: done"},
 		{"held by no node", core.Service{}, GrowRequest{Size: 2 << 20}, nil, `Run: `, "", "from 1 to 2 MiB, requested by root: done"},
 		{"the same size", held("n1"), GrowRequest{Size: 1 << 20}, nil, `Run:/run/keepone`, "", ""},
-		{"size 0", held("n1"), GrowRequest{}, nil, "can't have size 0", api.CodeRefused, ""},
-		{"a lost holder", held("n2"), GrowRequest{Size: 1}, nil, "keepone fence n2", api.CodeRefused, ""},
-		{"smaller", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeImageLarger), "the reason", api.CodeRefused, ""},
-		{"no room", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeVolumeFull), "the reason", api.CodeRefused, ""},
-		{"Ceph away", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeCephAway), "Repeat the command", api.CodeInternal, "not completed: the reason"},
-		{"helper killed", held("n1"), GrowRequest{Size: 1}, worker.ErrControl, "repeat the command", api.CodeUnknown, "not completed"},
+		{"size 0", held("n1"), GrowRequest{}, nil, "can't have size 0", rpc.CodeRefused, ""},
+		{"a lost holder", held("n2"), GrowRequest{Size: 1}, nil, "keepone fence n2", rpc.CodeRefused, ""},
+		{"smaller", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeImageLarger), "the reason", rpc.CodeRefused, ""},
+		{"no room", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeVolumeFull), "the reason", rpc.CodeRefused, ""},
+		{"Ceph away", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeCephAway), "Repeat the command", rpc.CodeInternal, "not completed: the reason"},
+		{"helper killed", held("n1"), GrowRequest{Size: 1}, worker.ErrControl, "repeat the command", rpc.CodeUnknown, "not completed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -74,7 +74,7 @@ func TestGrowVolume(t *testing.T) {
 			} else if grown.Size != c.request.Size {
 				t.Errorf("%+v", grown)
 			}
-			if !strings.Contains(got, c.want) || err != nil && api.CodeOf(err) != c.code || (err == nil) != (c.code == "") {
+			if !strings.Contains(got, c.want) || err != nil && rpc.CodeOf(err) != c.code || (err == nil) != (c.code == "") {
 				t.Errorf("%q, %v; want %q", got, err, c.want)
 			}
 			if event := strings.Join(events, "; "); !strings.Contains(event, c.event) || c.event == "" && event != "" {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -21,13 +21,13 @@ const (
 	holderTimeout = time.Minute
 )
 
-var forLUN = requests.Caller{Name: "another node", Access: api.AccessChange}
+var forLUN = requests.Caller{Name: "another node", Access: rpc.AccessChange}
 
 // needsSnapshots refuses work that a plain volume on a LUN does not allow.
 func (s *Server) needsSnapshots(service core.ServiceName, what string) error {
 	state := s.Cluster.State()
 	if spec := state.Spec.Service(service); spec != nil && !spec.Volume.HasSnapshots() {
-		return api.Refuse("%s needs Ceph or a thin volume, and %s is on a LUN without `thin = true`: see /usr/share/doc/keepone/luns.md, Plain or thin", what, service)
+		return rpc.Refuse("%s needs Ceph or a thin volume, and %s is on a LUN without `thin = true`: see /usr/share/doc/keepone/luns.md, Plain or thin", what, service)
 	}
 	return nil
 }
@@ -53,9 +53,9 @@ func (s *Server) nodeNumber(state *core.State, volume core.VolumeSpec) int {
 func (s *Server) mayBackUpLUN(volume core.VolumeSpec, svc core.Service) error {
 	switch g := svc.Grant; {
 	case !volume.HasSnapshots() && (g != nil || len(svc.LostClients) > 0):
-		return api.Refuse("a LUN without `thin = true` has no snapshots, so a backup needs a service that has stopped cleanly: `keepone service stop %s` first", svc.Name)
+		return rpc.Refuse("a LUN without `thin = true` has no snapshots, so a backup needs a service that has stopped cleanly: `keepone service stop %s` first", svc.Name)
 	case volume.Thin && g != nil && g.Node != s.Node:
-		return api.Refuse("only the holder can read the snapshots of a LUN: run the command on %s", g.Node)
+		return rpc.Refuse("only the holder can read the snapshots of a LUN: run the command on %s", g.Node)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (s *Server) changeOnLUN(ctx context.Context, order routedJob, say func(stri
 			return did.Snapshots, err
 		}
 		if clock.Since(ctx, began) > holderTimeout || clock.Pause(ctx, time.Second) != nil {
-			return Snapshots{}, api.Refuse("%s", did.NotHere)
+			return Snapshots{}, rpc.Refuse("%s", did.NotHere)
 		}
 	}
 }

@@ -14,12 +14,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -164,7 +164,7 @@ func newWithVolume(t *testing.T) (*Server, *withVolume) {
 	return s, v
 }
 
-var operator = requests.Caller{Name: "root", Access: api.AccessChange}
+var operator = requests.Caller{Name: "root", Access: rpc.AccessChange}
 
 // TestSecondRollback: while the service stops for a rollback to monday, a second operator asks for
 // tuesday and is refused. The volume gets the state of monday.
@@ -180,7 +180,7 @@ func TestSecondRollback(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		_, second := s.RollBack(t.Context(), operator, "one", "tuesday", requeststest.Ignore)
 		<-ended
-		if !api.IsRefused(second) || !strings.Contains(second.Error(), "one is being rolled back, requested by root on b") {
+		if !rpc.IsRefused(second) || !strings.Contains(second.Error(), "one is being rolled back, requested by root on b") {
 			t.Errorf("the second request: %v", second)
 		}
 		if v.content != "monday" || first != nil {
@@ -261,7 +261,7 @@ func TestUpgradeAndStop(t *testing.T) {
 		go func() {
 			defer close(ended)
 			time.Sleep(5 * time.Second)
-			_, _ = s.Do(t.Context(), operator, op.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore)
+			_, _ = s.Do(t.Context(), operator, api.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore)
 		}()
 		result, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
 			for v.State().Services["one"].Grant != nil {
@@ -317,11 +317,11 @@ func TestMoveDuringUpgrade(t *testing.T) {
 		ran := core.NodeName("")
 		_, _ = upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
 			for _, kind := range []core.RequestKind{core.RequestSwitchover, core.RequestRestart} {
-				if _, err := s.Do(t.Context(), operator, op.Request{Kind: kind, Service: "one"}, requeststest.Ignore); !api.IsRefused(err) {
+				if _, err := s.Do(t.Context(), operator, api.Request{Kind: kind, Service: "one"}, requeststest.Ignore); !rpc.IsRefused(err) {
 					t.Errorf("%s: %v", kind, err)
 				}
 			}
-			if _, err := s.Do(t.Context(), operator, op.Request{Kind: core.RequestDrain, Node: "b", NoWait: true}, requeststest.Ignore); err != nil {
+			if _, err := s.Do(t.Context(), operator, api.Request{Kind: core.RequestDrain, Node: "b", NoWait: true}, requeststest.Ignore); err != nil {
 				t.Error(err)
 			}
 			time.Sleep(time.Minute)
@@ -371,7 +371,7 @@ func TestExpiredOperationIsRecordedAgainWhileItsWorkContinues(t *testing.T) {
 func TestClaimAndUndoDuringBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newWithVolume(t)
-		if _, err := s.Do(t.Context(), operator, op.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore); err != nil {
+		if _, err := s.Do(t.Context(), operator, api.Request{Kind: core.RequestStop, Service: "one"}, requeststest.Ignore); err != nil {
 			t.Fatal(err)
 		}
 		backup, err := s.Begin(t.Context(), "root", core.OperationBackup, "one", "")
@@ -389,7 +389,7 @@ func TestClaimAndUndoDuringBackup(t *testing.T) {
 			"create":   {CreateRequest{From: "/root.tar", Size: 1 << 30}, true},
 		} {
 			c.request.Service = "one"
-			if _, err := s.changeVolume(t.Context(), operator, c.request, requeststest.Ignore); api.IsRefused(err) != c.refused || err != nil && !c.refused {
+			if _, err := s.changeVolume(t.Context(), operator, c.request, requeststest.Ignore); rpc.IsRefused(err) != c.refused || err != nil && !c.refused {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

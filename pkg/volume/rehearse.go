@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/systemd"
 	"github.com/keepone-ha/keepone/pkg/node/container"
@@ -22,7 +22,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
-// MethodRehearse runs an operator's command in a clone of a service: RehearseRequest → op.Progress and op.Output
+// MethodRehearse runs an operator's command in a clone of a service: RehearseRequest → api.Progress and api.Output
 // lines → Rehearsed. It is canceled when its caller disconnects.
 const MethodRehearse = "rehearse"
 
@@ -55,7 +55,7 @@ func (s *Server) rehearse(ctx context.Context, c requests.Caller, request Rehear
 		return Rehearsed{}, err
 	}
 	if len(request.Command) == 0 {
-		return Rehearsed{}, api.Refuse("a rehearsal needs a command")
+		return Rehearsed{}, rpc.Refuse("a rehearsal needs a command")
 	}
 	node, err := s.rehearsalNode(ctx, request.Service)
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *Server) rehearsalNode(ctx context.Context, service core.ServiceName) (c
 	}
 	if state.Spec.Service(service).Volume.Thin {
 		if holder == "" {
-			return "", api.Refuse("only the holder can use the clones of a LUN, and no node holds %s: `keepone service start %[1]s` first", service)
+			return "", rpc.Refuse("only the holder can use the clones of a LUN, and no node holds %s: `keepone service start %[1]s` first", service)
 		}
 		return holder, nil
 	}
@@ -97,7 +97,7 @@ func (s *Server) rehearsalNode(ctx context.Context, service core.ServiceName) (c
 	if i := slices.IndexFunc(nodes, fit); i >= 0 {
 		return nodes[i], nil
 	}
-	return "", api.Refuse("a rehearsal needs a node that may run %s, is online and does not run it: there is none. `keepone status` shows the nodes", service)
+	return "", rpc.Refuse("a rehearsal needs a node that may run %s, is online and does not run it: there is none. `keepone status` shows the nodes", service)
 }
 
 // rehearseHere is the work on the chosen node.
@@ -123,7 +123,7 @@ func (s *Server) rehearseHere(daemon context.Context, by string, request Rehears
 	outcome := "passed"
 	switch {
 	case errors.Is(err, rehearsal.ErrBusy):
-		return Rehearsed{}, api.Refuse("%s is already rehearsing %s: wait until that has finished", s.Node, request.Service)
+		return Rehearsed{}, rpc.Refuse("%s is already rehearsing %s: wait until that has finished", s.Node, request.Service)
 	case err != nil:
 		outcome = "not done: " + err.Error()
 	case result.Failure != "":
@@ -176,7 +176,7 @@ func leftOf(err, left error) error {
 type OwnSnapshots struct{ *Server }
 
 // rehearsals is the caller of requests for snapshots that an operator did not name.
-var rehearsals = requests.Caller{Name: "a rehearsal", Access: api.AccessChange}
+var rehearsals = requests.Caller{Name: "a rehearsal", Access: rpc.AccessChange}
 
 // Take implements rehearsal.Snapshots.
 func (o OwnSnapshots) Take(ctx context.Context, service core.ServiceName, name string) error {

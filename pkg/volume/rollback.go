@@ -6,16 +6,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
-// MethodRollback rolls a volume back: RollbackRequest → op.Progress lines → RolledBack.
+// MethodRollback rolls a volume back: RollbackRequest → api.Progress lines → RolledBack.
 const MethodRollback = "volume-rollback"
 
 // RollbackRequest rolls a service's volume back to a snapshot.
@@ -28,7 +28,7 @@ type RollbackRequest struct {
 
 // RolledBack is the result of RollbackRequest.
 type RolledBack struct {
-	Answer op.Answer
+	Answer api.Answer
 	Saved  string // name of the snapshot with the state before
 }
 
@@ -55,7 +55,7 @@ func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, request 
 		return RolledBack{}, err
 	}
 	if s.Cluster.State().Maintenance.On {
-		return RolledBack{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", service)
+		return RolledBack{}, rpc.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", service)
 	}
 	if _, err := s.HolderOf(service); err != nil {
 		return RolledBack{}, err
@@ -81,7 +81,7 @@ func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, request 
 	}
 	watched, cancel := clock.WithCancel(ctx)
 	join := clock.Go(watched, func(ctx context.Context) { s.watchRollback(ctx, c, service, requests.NewProgress(ctx, together).Say) })
-	answer, err := s.DoWithin(ctx, c, op.Request{Kind: core.RequestRollback, Service: service, NoWait: request.NoWait}, rollback.Token, together)
+	answer, err := s.DoWithin(ctx, c, api.Request{Kind: core.RequestRollback, Service: service, NoWait: request.NoWait}, rollback.Token, together)
 	cancel()
 	join()
 	done := RolledBack{Answer: answer, Saved: saved}
@@ -90,7 +90,7 @@ func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, request 
 	}
 	all, err := s.Snapshots(ctx, service)
 	if err != nil {
-		return done, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf("%s, but whether its volume was rolled back is unknown: %v", answer.Text, err)}
+		return done, &rpc.Error{Code: rpc.CodeUnknown, Message: fmt.Sprintf("%s, but whether its volume was rolled back is unknown: %v", answer.Text, err)}
 	}
 	if _, ok := ceph.FindSnapshot(all, saved); !ok {
 		return done, fmt.Errorf("%s, and its volume was not rolled back: is snapshot %s still there? `keepone volume snapshot list %s`", answer.Text, to, service)

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -64,7 +64,7 @@ func TestRollBack(t *testing.T) {
 				each(JobProgress{Snapshots: found})
 				return nil
 			}
-			done, err := s.RollBack(t.Context(), requests.Caller{Name: "root", Access: api.AccessChange}, "one", "x", func(any) error { return nil })
+			done, err := s.RollBack(t.Context(), requests.Caller{Name: "root", Access: rpc.AccessChange}, "one", "x", func(any) error { return nil })
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) {
 					t.Errorf("got %v, want %q", err, c.want)

@@ -6,17 +6,17 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/share"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// OwnShares has the state of each service's shares on a node, in its op.Own. Whether the node is a candidate
+// OwnShares has the state of each service's shares on a node, in its api.Own. Whether the node is a candidate
 // does not depend on it, but on the readiness check.
-const OwnShares op.Field[map[core.ServiceName][]ShareState] = "Shares"
+const OwnShares api.Field[map[core.ServiceName][]ShareState] = "Shares"
 
 // ShareState is the state of one share on one node.
 type ShareState struct {
@@ -28,7 +28,7 @@ type ShareState struct {
 
 // ShareStateOn returns what a node reports about a share. It returns false if the node does not report, or has
 // not checked the share as it is configured now.
-func ShareStateOn(facts op.Facts, node core.NodeName, service core.ServiceName, spec core.ShareSpec) (ShareState, bool) {
+func ShareStateOn(facts api.Facts, node core.NodeName, service core.ServiceName, spec core.ShareSpec) (ShareState, bool) {
 	if facts.View.Nodes[node].Report == nil && node != facts.Self { // its newest report may be old
 		return ShareState{}, false
 	}
@@ -57,7 +57,7 @@ type shareWatcher struct {
 func watchShares(d *feature.Daemon, state func() core.State) {
 	w := &shareWatcher{self: d.File.Name, runDir: d.File.RunDir, state: state}
 	d.WhenCurrent(w.watch)
-	d.Own = append(d.Own, func(own *op.Own) {
+	d.Own = append(d.Own, func(own *api.Own) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if len(w.states) > 0 {
@@ -115,7 +115,7 @@ const kindShare = "share"
 
 // shareProblems returns findings for a container that lacks a share, and for nodes that can't use an optional one.
 // A node that can't use another share is no candidate, which is reported already.
-func shareProblems(snapshot op.Snapshot, svc diagnosis.Service) []diagnosis.Finding {
+func shareProblems(snapshot api.Snapshot, svc diagnosis.Service) []diagnosis.Finding {
 	name := core.ServiceName(svc.Name)
 	spec := snapshot.State.Spec.Service(name)
 	if spec == nil {

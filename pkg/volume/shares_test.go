@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/share"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestShareProblems goes from what the holder has checked to the findings of the status.
@@ -30,11 +30,11 @@ func TestShareProblems(t *testing.T) {
 		{"mounted again", false, usable, share.Table{"/one": {Device: "0:40", Source: "nas:/one"}}, "it runs without the share at /one"},
 	} {
 		shares := []core.ShareSpec{{Mount: "/mnt", Path: "/one", Source: "nas:/one", Optional: c.optional}}
-		var own op.Own
+		var own api.Own
 		OwnShares.Set(&own.Extra, map[core.ServiceName][]ShareState{"one": shareStates(shares, []share.Result{c.result}, c.container)})
-		snapshot := op.Snapshot{
+		snapshot := api.Snapshot{
 			State: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Shares: shares}}}, Nodes: map[core.NodeName]core.Node{"n1": {}}},
-			Facts: op.Facts{Self: "n1", Own: map[core.NodeName]op.Own{"n1": own}},
+			Facts: api.Facts{Self: "n1", Own: map[core.NodeName]api.Own{"n1": own}},
 		}
 		got := ""
 		for _, f := range shareProblems(snapshot, diagnosis.Service{Name: "one", Holder: "n1", State: diagnosis.StateRunning}) {

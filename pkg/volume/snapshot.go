@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -21,7 +21,7 @@ import (
 
 // The methods for snapshots.
 const (
-	MethodTakeSnapshot  = "volume-snapshot"  // SnapshotRequest → op.Progress lines → Snapshots
+	MethodTakeSnapshot  = "volume-snapshot"  // SnapshotRequest → api.Progress lines → Snapshots
 	MethodListSnapshots = "volume-snapshots" // SnapshotRequest → Snapshots
 )
 
@@ -90,7 +90,7 @@ var snapshotName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,99}$`)
 // CheckSnapshotName refuses a name that can't be a snapshot's.
 func CheckSnapshotName(name string) error {
 	if !snapshotName.MatchString(name) {
-		return api.Refuse("%q can't be the name of a snapshot: use letters, digits, _, - and .", name)
+		return rpc.Refuse("%q can't be the name of a snapshot: use letters, digits, _, - and .", name)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ type snapshotOrder struct {
 // at most 200 ms. The snapshot is taken even if the caller disconnects.
 func (s *Server) TakeSnapshot(ctx context.Context, c requests.Caller, service core.ServiceName, name string, say func(string)) (Snapshots, error) {
 	if isScheduled(name) {
-		return Snapshots{}, api.Refuse("%q would be removed by the schedule: use a name that does not begin with hourly-, daily- or weekly-", name)
+		return Snapshots{}, rpc.Refuse("%q would be removed by the schedule: use a name that does not begin with hourly-, daily- or weekly-", name)
 	}
 	if err := CheckSnapshotName(name); err != nil {
 		return Snapshots{}, err
@@ -164,7 +164,7 @@ func (s *Server) snapshotHere(ctx context.Context, order snapshotOrder, say func
 		job.Freeze = &Freeze{Run: s.Jobs.RunDir, Service: order.Service}
 	case "":
 	default:
-		return Snapshots{}, api.Refuse("%s has just moved to %s: repeat the command", order.Service, holder)
+		return Snapshots{}, rpc.Refuse("%s has just moved to %s: repeat the command", order.Service, holder)
 	}
 	taking, err := s.Begin(ctx, "", core.OperationSnapshot, order.Service, order.Within)
 	if err != nil {
@@ -234,9 +234,9 @@ func snapshotError(err error) error {
 	refusals := []fault.Code{fault.CodeSnapshot, fault.CodeImageMissing, fault.CodeImageFeatures, fault.CodeNoCap, fault.CodeCephConfig}
 	switch {
 	case errors.Is(err, worker.ErrControl):
-		return &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; `keepone volume snapshot list` shows whether it was done"}
+		return &rpc.Error{Code: rpc.CodeUnknown, Message: err.Error() + "; `keepone volume snapshot list` shows whether it was done"}
 	case fault.HasCode(err, refusals...):
-		return &api.Error{Code: api.CodeRefused, Message: err.Error()}
+		return &rpc.Error{Code: rpc.CodeRefused, Message: err.Error()}
 	}
 	return err
 }
@@ -246,7 +246,7 @@ func (s *Server) noteSnapshot(ctx context.Context, service core.ServiceName, wha
 	outcome := "done"
 	if err != nil {
 		outcome = "not done: " + err.Error()
-		if api.CodeOf(err) == api.CodeUnknown {
+		if rpc.CodeOf(err) == rpc.CodeUnknown {
 			outcome = "outcome unknown: " + err.Error()
 		}
 	}

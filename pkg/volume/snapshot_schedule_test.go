@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -132,7 +132,7 @@ func (v *volume) RemoveScheduled(_ context.Context, _ core.ServiceName, name str
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if name == v.inUse {
-		return api.Refuse("the snapshot has clones")
+		return rpc.Refuse("the snapshot has clones")
 	}
 	v.names = slices.DeleteFunc(v.names, func(n string) bool { return n == name })
 	return nil

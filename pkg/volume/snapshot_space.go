@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
@@ -88,7 +88,7 @@ func (k *snapshotKeeper) removeOldest(ctx context.Context, spec core.ServiceSpec
 			return true
 		}
 		log.Warn("the pool is nearly full, and a snapshot can't be removed", "snapshot", name, "err", err)
-		if api.CodeOf(err) == api.CodeUnknown { // it may be gone, or the storage hangs
+		if rpc.CodeOf(err) == rpc.CodeUnknown { // it may be gone, or the storage hangs
 			return false
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -38,14 +38,14 @@ func TestTakeSnapshot(t *testing.T) {
 		fails   error
 		freeze  bool
 		want    string // a part of the error
-		code    api.Code
+		code    rpc.Code
 	}{
 		{name: "on the holder", holder: "n1", request: "x", freeze: true},
 		{name: "stopped", request: "x"},
-		{name: "bad name", request: "-x", want: "can't be the name", code: api.CodeRefused},
-		{name: "holder is silent", holder: "n2", down: true, request: "x", want: "keepone fence n2", code: api.CodeRefused},
-		{name: "exists", request: "x", fails: &fault.Failure{Code: fault.CodeSnapshot, Message: "already"}, want: "already", code: api.CodeRefused},
-		{name: "helper died", request: "x", fails: worker.ErrControl, want: "snapshot list", code: api.CodeUnknown},
+		{name: "bad name", request: "-x", want: "can't be the name", code: rpc.CodeRefused},
+		{name: "holder is silent", holder: "n2", down: true, request: "x", want: "keepone fence n2", code: rpc.CodeRefused},
+		{name: "exists", request: "x", fails: &fault.Failure{Code: fault.CodeSnapshot, Message: "already"}, want: "already", code: rpc.CodeRefused},
+		{name: "helper died", request: "x", fails: worker.ErrControl, want: "snapshot list", code: rpc.CodeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -67,8 +67,8 @@ func TestTakeSnapshot(t *testing.T) {
 			s.Call = requeststest.CallItself(s.ServeHolder)
 			taken, err := s.TakeSnapshot(t.Context(), requests.Caller{Name: "root"}, "one", c.request, func(string) {})
 			if c.want != "" {
-				if err == nil || !strings.Contains(err.Error(), c.want) || api.CodeOf(err) != c.code {
-					t.Errorf("error %v, code %s", err, api.CodeOf(err))
+				if err == nil || !strings.Contains(err.Error(), c.want) || rpc.CodeOf(err) != c.code {
+					t.Errorf("error %v, code %s", err, rpc.CodeOf(err))
 				}
 				return
 			}

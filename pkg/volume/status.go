@@ -6,26 +6,26 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
 )
 
-// OwnUse has the volumes that are mounted on a node, in its op.Own.
-const OwnUse op.Field[map[core.ServiceName]Use] = "Volumes"
+// OwnUse has the volumes that are mounted on a node, in its api.Own.
+const OwnUse api.Field[map[core.ServiceName]Use] = "Volumes"
 
 // The members of a diagnosis.Service.
 const (
 	// SpaceOf is read on the holder every 10 s. Missing if the volume is not mounted, or if the holder
 	// does not report.
-	SpaceOf op.Field[*Space] = "volume"
+	SpaceOf api.Field[*Space] = "volume"
 	// BackupOf is the newest one that was read back, by hand or by schedule. Missing if there is none,
 	// and no schedule.
-	BackupOf op.Field[*NewestBackup] = "backup"
+	BackupOf api.Field[*NewestBackup] = "backup"
 )
 
 // Status is this feature's part of a status.
@@ -43,7 +43,7 @@ var Status = diagnosis.Feature{
 	},
 }
 
-func describe(snapshot op.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 	mounted := map[core.NodeName]map[core.ServiceName]Use{}
 	for node, own := range snapshot.Facts.Own {
 		if snapshot.Facts.View.Nodes[node].Report != nil || node == snapshot.Facts.Self { // otherwise its newest report may be old
@@ -61,7 +61,7 @@ func describe(snapshot op.Snapshot, s *diagnosis.Status) {
 	}
 }
 
-func problems(snapshot op.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func problems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
 	for _, svc := range s.Services {
 		list.Report(diagnosis.RankMinor, spaceProblems(svc)...)
 		list.Report(diagnosis.RankAtRisk, snapshotProblems(snapshot, svc)...)
@@ -80,7 +80,7 @@ func printService(p *terminal.Printer, svc diagnosis.Service) {
 	}
 }
 
-func collectAge(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+func collectAge(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 	for _, svc := range s.Services {
 		if b := BackupOf.Of(svc.Extra); b != nil && b.Time != "" {
 			gauge(b.Age, svc.Name)
@@ -88,7 +88,7 @@ func collectAge(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 	}
 }
 
-func collectFailing(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+func collectFailing(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 	for _, svc := range s.Services {
 		if b := BackupOf.Of(svc.Extra); b != nil {
 			gauge(diagnosis.Number(b.Failure != ""), svc.Name)
@@ -97,7 +97,7 @@ func collectFailing(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 }
 
 func spaceMetric(name, help string, bytes func(*Space) uint64) diagnosis.Metric {
-	return diagnosis.Metric{Name: name, Help: help, Labels: []string{"service", "holder"}, Collect: func(_ op.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+	return diagnosis.Metric{Name: name, Help: help, Labels: []string{"service", "holder"}, Collect: func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 		for _, svc := range s.Services {
 			if v := SpaceOf.Of(svc.Extra); v != nil {
 				gauge(float64(bytes(v)), svc.Name, svc.Holder)
@@ -174,7 +174,7 @@ func spaceProblems(s diagnosis.Service) []diagnosis.Finding {
 }
 
 // snapshotProblems warns before the service's image has so many snapshots that no node can map it.
-func snapshotProblems(snapshot op.Snapshot, s diagnosis.Service) []diagnosis.Finding {
+func snapshotProblems(snapshot api.Snapshot, s diagnosis.Service) []diagnosis.Finding {
 	most, spec := 0, snapshot.State.Spec.Service(core.ServiceName(s.Name))
 	for _, v := range snapshot.Facts.View.Nodes {
 		if v.Report != nil {
@@ -201,7 +201,7 @@ type NewestBackup struct {
 	Failure string  `json:"failure"` // why a later attempt by schedule failed, or empty
 }
 
-func newestBackup(snapshot op.Snapshot, service core.ServiceName, last backupResult) *NewestBackup {
+func newestBackup(snapshot api.Snapshot, service core.ServiceName, last backupResult) *NewestBackup {
 	var schedule core.BackupSpec
 	if spec := snapshot.State.Spec.Service(service); spec != nil {
 		schedule = spec.Backup

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
@@ -37,7 +37,7 @@ func TestVolumeIsLarger(t *testing.T) {
 // TestManySnapshots: operators are warned before no node can map the image any more.
 func TestManySnapshots(t *testing.T) {
 	t.Parallel()
-	b := op.Snapshot{State: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}}}
+	b := api.Snapshot{State: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}}}
 	b.Facts.View.Nodes = map[core.NodeName]core.NodeView{"a": {}, "b": {Report: &core.Report{Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}}}}
 	if got := snapshotProblems(b, diagnosis.Service{Name: "one"}); len(got) != 0 {
 		t.Errorf("with few snapshots: %+v", got)
@@ -60,9 +60,9 @@ func TestFullVolumeHasOneCard(t *testing.T) {
 		"nearly full, with a wrong key": {free: 1 << 30, cause: "Ceph denies client.keepone", want: 2},
 	} {
 		snapshot := reporttest.Healthy()
-		var own op.Own
+		var own api.Own
 		OwnUse.Set(&own.Extra, map[core.ServiceName]Use{"front": {Size: 40 << 30, FileSystem: 39 << 30, Used: 38 << 30, Free: c.free}})
-		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+		snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
 		holder := snapshot.Facts.View.Nodes["a"]
 		holder.Report.Ready = map[core.ServiceName]core.Ready{"front": {Reason: c.cause}}
 
@@ -74,7 +74,7 @@ func TestFullVolumeHasOneCard(t *testing.T) {
 }
 
 // withBackup is the healthy cluster with a nightly backup, the last one some days ago.
-func withBackup(days int) op.Snapshot {
+func withBackup(days int) api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.State.Spec.Services = slices.Clone(snapshot.State.Spec.Services)
 	snapshot.State.Spec.Services[0].Backup = core.BackupSpec{Every: 24 * time.Hour, Place: core.BackupPlace{To: "/mnt/nas/keepone"}}
@@ -88,18 +88,18 @@ func withBackup(days int) op.Snapshot {
 }
 
 // grown is a service with a volume that is larger than its file system, and nearly full.
-func grown() op.Snapshot {
+func grown() api.Snapshot {
 	snapshot := reporttest.Healthy()
-	var own op.Own
+	var own api.Own
 	OwnUse.Set(&own.Extra, map[core.ServiceName]Use{
 		"front": {Size: 60 << 30, FileSystem: 39 << 30, Used: 35 << 30, Free: 3 << 29},
 	})
-	snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+	snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
 	return snapshot
 }
 
 func TestGolden(t *testing.T) {
-	status := func(snapshot op.Snapshot) diagnosis.Status {
+	status := func(snapshot api.Snapshot) diagnosis.Status {
 		return diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
 	}
 	for name, text := range map[string]string{

@@ -8,17 +8,17 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// MethodUpgrade runs an operator's command in a running service: UpgradeRequest → op.Progress and op.Output lines
+// MethodUpgrade runs an operator's command in a running service: UpgradeRequest → api.Progress and api.Output lines
 // → Upgraded. It is canceled when its caller disconnects.
 const MethodUpgrade = "upgrade"
 
@@ -66,7 +66,7 @@ type commandOrder struct {
 // commandHere is the holder's part of an upgrade.
 func (s *Server) commandHere(daemon context.Context, by string, order commandOrder, say func(string)) (exit int, err error) {
 	if holder, err := s.HolderOf(order.Service); err != nil || holder != s.Node {
-		return -1, errors.Join(api.Refuse("%s has just moved away from %s: repeat the command", order.Service, s.Node), err)
+		return -1, errors.Join(rpc.Refuse("%s has just moved away from %s: repeat the command", order.Service, s.Node), err)
 	}
 	ctx, end := requests.CancelWithCaller(daemon)
 	defer end()
@@ -97,13 +97,13 @@ func (s *Server) upgrade(ctx context.Context, c requests.Caller, request Upgrade
 	g := state.Services[request.Service].Grant
 	switch {
 	case len(request.Command) == 0:
-		return Upgraded{}, api.Refuse("an upgrade needs a command")
+		return Upgraded{}, rpc.Refuse("an upgrade needs a command")
 	case state.Spec.Service(request.Service) == nil:
 		return Upgraded{}, requests.NoService(request.Service)
 	case g == nil || g.Phase != core.PhaseRunning:
-		return Upgraded{}, api.Refuse("%s must be running and responding before its upgrade: `keepone service start %[1]s` first", request.Service)
+		return Upgraded{}, rpc.Refuse("%s must be running and responding before its upgrade: `keepone service start %[1]s` first", request.Service)
 	case state.Maintenance.On:
-		return Upgraded{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", request.Service)
+		return Upgraded{}, rpc.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", request.Service)
 	}
 	if err := s.checkMains(&state); err != nil {
 		return Upgraded{}, err
@@ -124,7 +124,7 @@ func (s *Server) checkMains(state *core.State) error {
 		return nil
 	}
 	if upses := s.OnBattery(state); len(upses) > 0 {
-		return api.Refuse("%s on battery, and a shutdown would interrupt the upgrade: repeat the command when mains power is back. `keepone power status` shows details",
+		return rpc.Refuse("%s on battery, and a shutdown would interrupt the upgrade: repeat the command when mains power is back. `keepone power status` shows details",
 			phrase.Plural(len(upses), "UPS "+upses[0]+" is", "the UPSes "+phrase.Enumerate(upses, "and")+" are"))
 	}
 	return nil
@@ -156,7 +156,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	progress.Say(fmt.Sprintf("run the command in the container on %s", holder))
 	ran := s.runOf(request.Service)
 	exit, err := requests.AskCancellable[int](ctx, s.Server, c, holder, workCommand, commandOrder{request.Service, request.Command}, send)
-	if api.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
+	if rpc.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
 		_ = s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
@@ -272,8 +272,8 @@ func (s *Server) restartUpgraded(ctx context.Context, c requests.Caller, service
 	var err error
 	since := s.Cluster.State().Now
 	if s.runOf(service) == ran {
-		var answer op.Answer
-		answer, err = s.DoWithin(ctx, c, op.Request{Kind: core.RequestRestart, Service: service}, within, send)
+		var answer api.Answer
+		answer, err = s.DoWithin(ctx, c, api.Request{Kind: core.RequestRestart, Service: service}, within, send)
 		if err == nil && answer.State == core.RequestDone {
 			return upgradeOutcome{}
 		}
@@ -354,7 +354,7 @@ func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ra
 func runInService(ctx context.Context, containers *container.Containers, service core.ServiceName, argv []string, out io.Writer) (int, error) {
 	resume, ok := containers.Suspend(service)
 	if !ok {
-		return -1, api.Refuse("another operator's command is running in the container of %s", service)
+		return -1, rpc.Refuse("another operator's command is running in the container of %s", service)
 	}
 	defer resume()
 	if err := mayRunIn(containers.RunDir, service); err != nil {
@@ -374,7 +374,7 @@ func mayRunIn(runDir string, service core.ServiceName) error {
 		return nil
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return api.Refuse("it is not known whether the container of %s runs here: %v", service, err)
+		return rpc.Refuse("it is not known whether the container of %s runs here: %v", service, err)
 	}
-	return api.Refuse("the container of %s does not run on this node now: repeat the command when %[1]s responds", service)
+	return rpc.Refuse("the container of %s does not run on this node now: repeat the command when %[1]s responds", service)
 }

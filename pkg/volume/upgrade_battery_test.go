@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -19,7 +19,7 @@ func TestUpgradeIsRefusedOnBattery(t *testing.T) {
 			t.Error("the command has run")
 			return 0, nil
 		})
-		if !api.IsRefused(err) || !strings.Contains(err.Error(), "UPS ups@nut is on battery") {
+		if !rpc.IsRefused(err) || !strings.Contains(err.Error(), "UPS ups@nut is on battery") {
 			t.Errorf("got %v", err)
 		}
 	})

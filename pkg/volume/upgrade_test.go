@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
@@ -26,8 +26,8 @@ func TestCommandNeedsContainer(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for service, want := range map[core.ServiceName]api.Code{"runs": "", "ended": api.CodeRefused, "never-here": api.CodeRefused} {
-		if err := mayRunIn(run, service); (err == nil) != (want == "") || err != nil && api.CodeOf(err) != want {
+	for service, want := range map[core.ServiceName]rpc.Code{"runs": "", "ended": rpc.CodeRefused, "never-here": rpc.CodeRefused} {
+		if err := mayRunIn(run, service); (err == nil) != (want == "") || err != nil && rpc.CodeOf(err) != want {
 			t.Errorf("%s: %v", service, err)
 		}
 	}

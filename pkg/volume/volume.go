@@ -5,11 +5,11 @@ import (
 	"io"
 	"sync"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
@@ -49,21 +49,21 @@ func Register(d *feature.Daemon) {
 	confinement.Register(d)
 	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctorBackups})
 	d.WhenCurrent(snapshots.Run, s.KeepBackups, rehearsals.KeepClean)
-	d.Own = append(d.Own, func(own *op.Own) { OwnUse.Set(&own.Extra, use.newest()) })
+	d.Own = append(d.Own, func(own *api.Own) { OwnUse.Set(&own.Extra, use.newest()) })
 }
 
 // Handle adds this feature's methods and work to the request server.
 func (s *Server) Handle() {
 	s.handleBackups()
-	requests.Handle(s.Server, MethodCreate, api.AccessChange, s.changeVolume)
-	requests.Handle(s.Server, MethodExport, api.AccessChange, s.export)
-	requests.Handle(s.Server, MethodGrow, api.AccessChange, s.growVolume)
-	requests.Handle(s.Server, MethodTakeSnapshot, api.AccessChange, s.volumeSnapshot)
-	requests.Handle(s.Server, MethodListSnapshots, api.AccessRead, s.volumeSnapshots)
-	requests.Handle(s.Server, MethodRollback, api.AccessChange, s.volumeRollback)
-	requests.Handle(s.Server, MethodUpgrade, api.AccessChange, s.upgrade)
-	requests.Handle(s.Server, MethodRehearse, api.AccessChange, s.rehearse)
-	requests.Handle(s.Server, MethodDrillRestore, api.AccessChange, s.drillRestore)
+	requests.Handle(s.Server, MethodCreate, rpc.AccessChange, s.changeVolume)
+	requests.Handle(s.Server, MethodExport, rpc.AccessChange, s.export)
+	requests.Handle(s.Server, MethodGrow, rpc.AccessChange, s.growVolume)
+	requests.Handle(s.Server, MethodTakeSnapshot, rpc.AccessChange, s.volumeSnapshot)
+	requests.Handle(s.Server, MethodListSnapshots, rpc.AccessRead, s.volumeSnapshots)
+	requests.Handle(s.Server, MethodRollback, rpc.AccessChange, s.volumeRollback)
+	requests.Handle(s.Server, MethodUpgrade, rpc.AccessChange, s.upgrade)
+	requests.Handle(s.Server, MethodRehearse, rpc.AccessChange, s.rehearse)
+	requests.Handle(s.Server, MethodDrillRestore, rpc.AccessChange, s.drillRestore)
 
 	requests.HandleWork(s.Server, workGrow, s.growHere)
 	requests.HandleWork(s.Server, workSnapshot, s.takeSnapshot)

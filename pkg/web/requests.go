@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/drill"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -36,7 +36,7 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 		return nil, err
 	}
 	user := who.user()
-	c := requests.Caller{Name: user.Name + " (web page)", Access: api.AccessRead}
+	c := requests.Caller{Name: user.Name + " (web page)", Access: rpc.AccessRead}
 	serve := func(ctx context.Context, c requests.Caller, body json.RawMessage, send func(any) error) (any, error) {
 		return s.Serve(ctx, c, ask.Method, body, send)
 	}
@@ -52,9 +52,9 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 	case MethodLogOut:
 		s.logOut(ctx, who)
 		return struct{}{}, nil
-	case op.MethodSnapshot, volume.MethodListSnapshots, volume.MethodListBackups:
+	case api.MethodSnapshot, volume.MethodListSnapshots, volume.MethodListBackups:
 		needs, handle = RoleView, serve
-	case op.MethodCeph:
+	case api.MethodCeph:
 		needs, handle = RoleView, func(ctx context.Context, _ requests.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
 			return s.Ceph(ctx)
 		}
@@ -64,22 +64,22 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 		}
 	case opennebula.MethodProtection:
 		needs, handle = RoleView, requests.Typed(s.webProtection)
-	case op.MethodRequest:
+	case api.MethodRequest:
 		handle = requests.Typed(s.webRequest)
-	case op.MethodPowerOn:
+	case api.MethodPowerOn:
 		handle = serve
-	case op.MethodMute:
+	case api.MethodMute:
 		handle = requests.Typed(s.Mute)
 	case volume.MethodDrillRestore:
 		handle = requests.Typed(s.webDrillRestore)
 	default:
-		return nil, api.Refuse("%q %s", core.Truncate(ask.Method, 40), notOnWebPage)
+		return nil, rpc.Refuse("%q %s", core.Truncate(ask.Method, 40), notOnWebPage)
 	}
 	if needs == RoleOperate && user.Role != RoleOperate {
-		return nil, api.Refuse("%s may only view: this needs a token with the role operate", user.Name)
+		return nil, rpc.Refuse("%s may only view: this needs a token with the role operate", user.Name)
 	}
 	if needs == RoleOperate {
-		c.Access = api.AccessChange
+		c.Access = rpc.AccessChange
 	}
 	return handle(ctx, c, ask.Body, send)
 }
@@ -104,7 +104,7 @@ func (s *Server) webProtection(ctx context.Context, c requests.Caller, ask openn
 }
 
 // webRequest carries out a request for a service or a node, if it is one that the web page may make.
-func (s *Server) webRequest(ctx context.Context, c requests.Caller, ask op.Request, send func(any) error) (op.Answer, error) {
+func (s *Server) webRequest(ctx context.Context, c requests.Caller, ask api.Request, send func(any) error) (api.Answer, error) {
 	switch ask.Kind {
 	case core.RequestSwitchover, core.RequestDrain, core.RequestUndrain, core.RequestMaintenance, core.RequestMaintenanceOff:
 		if !ask.Drill {
@@ -116,33 +116,33 @@ func (s *Server) webRequest(ctx context.Context, c requests.Caller, ask op.Reque
 		}
 	case core.RequestFence, core.RequestFenceConfirm, core.RequestStart, core.RequestStop, core.RequestRestart, core.RequestRollback:
 	}
-	return op.Answer{}, api.Refuse("%s %s: use the command line on a node", core.Truncate(string(ask.Kind), 40), notOnWebPage)
+	return api.Answer{}, rpc.Refuse("%s %s: use the command line on a node", core.Truncate(string(ask.Kind), 40), notOnWebPage)
 }
 
 // webDrill rehearses the failover of a service, under the conditions of `keepone drill failover`. It continues
 // until the node can run services again even if the caller hangs up, because the node may have to be powered on.
-func (s *Server) webDrill(ctx context.Context, c requests.Caller, service core.ServiceName, shown op.Shown, send func(any) error) (op.Answer, error) {
+func (s *Server) webDrill(ctx context.Context, c requests.Caller, service core.ServiceName, shown api.Shown, send func(any) error) (api.Answer, error) {
 	if s.Cluster.State().Spec.Manager == core.ManagerPacemaker {
-		return op.Answer{}, api.Refuse("Pacemaker manages the cluster, so this drill powers the node off, which %s: run `keepone drill failover %s` on a node that does not run it",
+		return api.Answer{}, rpc.Refuse("Pacemaker manages the cluster, so this drill powers the node off, which %s: run `keepone drill failover %s` on a node that does not run it",
 			notOnWebPage, service)
 	}
 	progress := requests.NewProgress(ctx, send)
-	return requests.Detach(ctx, s.Server, progress.Say, func(ctx context.Context, say func(string)) (op.Answer, error) {
+	return requests.Detach(ctx, s.Server, progress.Say, func(ctx context.Context, say func(string)) (api.Answer, error) {
 		if !s.drilling.TryLock() {
-			return op.Answer{}, api.Refuse("%s is already running a drill: wait until it is complete", s.Node)
+			return api.Answer{}, rpc.Refuse("%s is already running a drill: wait until it is complete", s.Node)
 		}
 		defer s.drilling.Unlock()
 		plan, err := s.planDrill(ctx, service)
 		if err != nil {
-			return op.Answer{}, err
+			return api.Answer{}, err
 		}
-		answer, err := s.Do(ctx, c, op.Request{Kind: core.RequestFailover, Service: service, Drill: true, Shown: shown}, func(line any) error {
-			if p, ok := line.(op.Progress); ok {
+		answer, err := s.Do(ctx, c, api.Request{Kind: core.RequestFailover, Service: service, Drill: true, Shown: shown}, func(line any) error {
+			if p, ok := line.(api.Progress); ok {
 				say(p.Text)
 			}
 			return nil
 		})
-		if api.IsRefused(err) || answer.State == core.RequestRefused {
+		if rpc.IsRefused(err) || answer.State == core.RequestRefused {
 			return answer, err
 		}
 		follower := drill.Follower{Cluster: drilledCluster{s}, Node: plan.Node, Say: say}
@@ -171,7 +171,7 @@ func (s *Server) planDrill(ctx context.Context, service core.ServiceName) (whati
 		plan, err := report.PrepareDrill(snapshot, s.Views, d)
 		if !whatif.IsTemporary(err) || clock.Since(ctx, began) >= requests.SettleTimeout {
 			if err != nil {
-				err = api.Refuse("%v", err)
+				err = rpc.Refuse("%v", err)
 			}
 			return plan, err
 		}
@@ -185,7 +185,7 @@ func (s *Server) planDrill(ctx context.Context, service core.ServiceName) (whati
 // hangs up.
 func (s *Server) webDrillRestore(ctx context.Context, c requests.Caller, ask volume.DrillRequest, send func(any) error) (any, error) {
 	if ask.From != nil {
-		return nil, api.Refuse("a restore from another place %s: use the command line on a node", notOnWebPage)
+		return nil, rpc.Refuse("a restore from another place %s: use the command line on a node", notOnWebPage)
 	}
 	body, err := format1.Marshal(ask)
 	if err != nil {
@@ -194,7 +194,7 @@ func (s *Server) webDrillRestore(ctx context.Context, c requests.Caller, ask vol
 	progress := requests.NewProgress(ctx, send)
 	return requests.Detach(ctx, s.Server, progress.Say, func(ctx context.Context, say func(string)) (any, error) {
 		return s.Serve(ctx, c, volume.MethodDrillRestore, body, func(line any) error {
-			if p, ok := line.(op.Progress); ok {
+			if p, ok := line.(api.Progress); ok {
 				say(p.Text)
 			}
 			return nil
@@ -205,12 +205,12 @@ func (s *Server) webDrillRestore(ctx context.Context, c requests.Caller, ask vol
 // drilledCluster implements drill.Cluster.
 type drilledCluster struct{ s *Server }
 
-func (d drilledCluster) Snapshot(ctx context.Context) (op.Snapshot, error) {
+func (d drilledCluster) Snapshot(ctx context.Context) (api.Snapshot, error) {
 	facts := d.s.Facts(ctx)
 	if !facts.Quorum {
-		return op.Snapshot{}, &api.Error{Code: api.CodeNoQuorum, Message: "no leader has a quorum now"}
+		return api.Snapshot{}, &rpc.Error{Code: rpc.CodeNoQuorum, Message: "no leader has a quorum now"}
 	}
-	return op.Snapshot{State: d.s.AwaitState(ctx, facts.StateTime), Facts: facts}, nil
+	return api.Snapshot{State: d.s.AwaitState(ctx, facts.StateTime), Facts: facts}, nil
 }
 
 func (d drilledCluster) PowerOn(ctx context.Context, node core.NodeName) bool {

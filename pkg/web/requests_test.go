@@ -12,12 +12,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -30,18 +30,18 @@ const never Role = "never"
 
 // webMethods says for each method who may use it on the web page. A new one must be added here.
 var webMethods = map[string]Role{
-	op.MethodSnapshot: RoleView, op.MethodCeph: RoleView, MethodUser: RoleView, MethodCephHealth: RoleView, MethodLogIn: RoleView, MethodLogOut: RoleView,
+	api.MethodSnapshot: RoleView, api.MethodCeph: RoleView, MethodUser: RoleView, MethodCephHealth: RoleView, MethodLogIn: RoleView, MethodLogOut: RoleView,
 	volume.MethodListSnapshots: RoleView, volume.MethodListBackups: RoleView, opennebula.MethodProtection: RoleView,
-	op.MethodRequest: RoleOperate, op.MethodMute: RoleOperate, op.MethodPowerOn: RoleOperate, volume.MethodDrillRestore: RoleOperate,
+	api.MethodRequest: RoleOperate, api.MethodMute: RoleOperate, api.MethodPowerOn: RoleOperate, volume.MethodDrillRestore: RoleOperate,
 
-	op.MethodConfig: never, op.MethodConfigCheck: never, op.MethodConfigApply: never, op.MethodToken: never, op.MethodLeave: never, op.MethodShutdown: never,
-	volume.MethodCreate: never, volume.MethodExport: never, volume.MethodBackup: never, volume.MethodGrow: never, op.MethodDoctor: never, op.MethodFenceCheck: never,
-	op.MethodAcceptCertificate: never, op.MethodFinalize: never, op.MethodCosts: never, volume.MethodTakeSnapshot: never, volume.MethodRollback: never,
+	api.MethodConfig: never, api.MethodConfigCheck: never, api.MethodConfigApply: never, api.MethodToken: never, api.MethodLeave: never, api.MethodShutdown: never,
+	volume.MethodCreate: never, volume.MethodExport: never, volume.MethodBackup: never, volume.MethodGrow: never, api.MethodDoctor: never, api.MethodFenceCheck: never,
+	api.MethodAcceptCertificate: never, api.MethodFinalize: never, api.MethodCosts: never, volume.MethodTakeSnapshot: never, volume.MethodRollback: never,
 	volume.MethodBackupKey: never, volume.MethodPrepareBackups: never,
 	volume.MethodRehearse: never, volume.MethodUpgrade: never, opennebula.MethodReconcile: never, opennebula.MethodGuests: never,
 	MethodAddToken: never, MethodListTokens: never, MethodRevokeToken: never, MethodCA: never, Method: never,
 	pacemaker.MethodClaim: never, pacemaker.MethodWake: never, pacemaker.MethodHealth: never, pacemaker.MethodProbe: never, pacemaker.MethodPublish: never,
-	pacemaker.MethodFence: never, op.MethodPower: never, pacemaker.MethodLeader: never,
+	pacemaker.MethodFence: never, api.MethodPower: never, pacemaker.MethodLeader: never,
 	planned.MethodRoll: never, planned.MethodResumeRoll: never, planned.MethodStopRoll: never, planned.MethodPowerOff: never, planned.MethodPowerOn: never,
 	opennebula.MethodSwitchGuests: never, opennebula.MethodReturnHost: never,
 	opennebula.MethodDomains: never, opennebula.MethodPredictMigration: never, opennebula.MethodStopGuests: never,
@@ -84,10 +84,10 @@ func webServer(t *testing.T) (s *Server, committed *[]core.AddRequest, tokens ma
 	committed, tokens = &[]core.AddRequest{}, map[Role]string{}
 	cluster := &requeststest.OneMember{Has: core.State{Level: core.Level}}
 	s = handled(&Server{Server: &requests.Server{
-		Node: "n1", Cluster: requeststest.Answering{OneMember: cluster, Committed: committed}, Token: func() string { return "t" }, Facts: func(context.Context) op.Facts { return op.Facts{} },
-		AddLocal: func(context.Context, *op.Facts, core.Spec) {},
+		Node: "n1", Cluster: requeststest.Answering{OneMember: cluster, Committed: committed}, Token: func() string { return "t" }, Facts: func(context.Context) api.Facts { return api.Facts{} },
+		AddLocal: func(context.Context, *api.Facts, core.Spec) {},
 		Go:       func(f func(context.Context)) { go f(context.WithoutCancel(t.Context())) },
-	}, Ceph: func(context.Context) (op.Ceph, error) { return op.Ceph{}, nil }})
+	}, Ceph: func(context.Context) (api.Ceph, error) { return api.Ceph{}, nil }})
 	s.CephHealth = func(context.Context) (ceph.Health, error) { return ceph.Health{}, nil }
 	for _, role := range roles {
 		made, err := s.addWebToken(t.Context(), requests.Caller{Name: "root"}, AddToken{Name: string(role) + "er", Role: role, For: time.Hour}, nil)
@@ -103,7 +103,7 @@ func webServer(t *testing.T) (s *Server, committed *[]core.AddRequest, tokens ma
 // TestWebRights: the web page can't do more than the tables say, whatever keepone-web sends.
 func TestWebRights(t *testing.T) {
 	var names []string
-	for _, files := range []string{"../operate/op/*.go", "../volume/*.go", "../opennebula/*.go", "../pacemaker/*.go", "../notify/*.go", "*.go"} {
+	for _, files := range []string{"../api/*.go", "../volume/*.go", "../opennebula/*.go", "../pacemaker/*.go", "../notify/*.go", "*.go"} {
 		names = append(names, constants(t, files, "Method")...)
 	}
 	if len(names) < 30 {
@@ -122,7 +122,7 @@ func TestWebRights(t *testing.T) {
 			for role, token := range tokens {
 				_, err := s.Web(t.Context(), Request{Token: token, Method: name, Body: json.RawMessage(`{}`)}, func(any) error { return nil })
 				allowed := err == nil || !strings.Contains(err.Error(), notOnWebPage) && !strings.Contains(err.Error(), "may only view")
-				if name == op.MethodRequest && role == RoleOperate {
+				if name == api.MethodRequest && role == RoleOperate {
 					allowed = err != nil // there is no kind of request in it
 				}
 				if want := who == RoleView || who == role; allowed != want {
@@ -154,11 +154,11 @@ func TestWebKinds(t *testing.T) {
 			s, committed, tokens := webServer(t)
 			for role, token := range tokens {
 				*committed = nil
-				body, err := format1.Marshal(op.Request{Kind: core.RequestKind(name), Service: "one", Node: "n2", For: time.Hour, Drill: isDrill})
+				body, err := format1.Marshal(api.Request{Kind: core.RequestKind(name), Service: "one", Node: "n2", For: time.Hour, Drill: isDrill})
 				if err != nil {
 					t.Fatal(err)
 				}
-				_, err = s.Web(t.Context(), Request{Token: token, Method: op.MethodRequest, Body: body}, func(any) error { return nil })
+				_, err = s.Web(t.Context(), Request{Token: token, Method: api.MethodRequest, Body: body}, func(any) error { return nil })
 				if want := who == role && !isDrill; len(*committed) > 0 != want || want != (err == nil) {
 					t.Errorf("%s by %s, drill %t: %+v, %v", name, role, isDrill, *committed, err)
 				}
@@ -193,11 +193,11 @@ func TestWebDrill(t *testing.T) {
 			cluster.Change(func(s *core.State) { s.Services = services })
 		}
 		holds("n2")
-		s.Facts = func(context.Context) op.Facts { return op.Facts{Self: "n1", Leader: "n1", Quorum: true, View: view} }
+		s.Facts = func(context.Context) api.Facts { return api.Facts{Self: "n1", Leader: "n1", Quorum: true, View: view} }
 		poweredOn := make(chan core.NodeName, 1)
 		s.PowerOn = func(_ context.Context, node core.NodeName) bool { poweredOn <- node; return true }
 		ask := func(ctx context.Context) error {
-			_, err := s.Web(ctx, Request{Token: tokens[RoleOperate], Method: op.MethodRequest, Body: json.RawMessage(`{"What":"failover","Service":"one","Drill":true}`)},
+			_, err := s.Web(ctx, Request{Token: tokens[RoleOperate], Method: api.MethodRequest, Body: json.RawMessage(`{"What":"failover","Service":"one","Drill":true}`)},
 				func(any) error { return nil })
 			return err
 		}
@@ -208,7 +208,7 @@ func TestWebDrill(t *testing.T) {
 		} {
 			before := cluster.Has
 			change()
-			if err := ask(t.Context()); err == nil || !strings.Contains(err.Error(), want) || api.CodeOf(err) != api.CodeRefused || len(*committed) > 0 {
+			if err := ask(t.Context()); err == nil || !strings.Contains(err.Error(), want) || rpc.CodeOf(err) != rpc.CodeRefused || len(*committed) > 0 {
 				t.Errorf("want %q, got %v", want, err)
 			}
 			cluster.Has = before
@@ -235,8 +235,8 @@ func TestWebDrill(t *testing.T) {
 
 func TestVisitorWithoutATokenLearnsOnlyWhyTheStartWaits(t *testing.T) {
 	s, _, _ := webServer(t)
-	var own op.Own
-	s.Own = func() op.Own { return own }
+	var own api.Own
+	s.Own = func() api.Own { return own }
 	ask := func() string {
 		answer, err := s.Web(t.Context(), Request{Method: MethodStart}, nil)
 		text, encodeErr := json.Marshal(answer)

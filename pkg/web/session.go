@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -112,20 +112,20 @@ func ownerOf(s *core.State, secret string, now core.Time) (visitor, bool) {
 func (s *Server) visitorOf(secret string) (visitor, error) {
 	state := s.Cluster.State()
 	if state.Spec.Cluster == "" {
-		return visitor{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " does not have the cluster's state yet, so it knows no tokens: try another node"}
+		return visitor{}, &rpc.Error{Code: rpc.CodeNoQuorum, Message: string(s.Node) + " does not have the cluster's state yet, so it knows no tokens: try another node"}
 	}
 	v, isValid := ownerOf(&state, secret, s.Cluster.Now())
 	switch {
 	case isValid && v.hasSession() && s.logouts.of(&state, v.token).contains(v.session):
-		return visitor{}, api.Refuse("you have logged out. Enter your token to log in again")
+		return visitor{}, rpc.Refuse("you have logged out. Enter your token to log in again")
 	case isValid:
 		return v, nil
 	case !s.IsCurrent():
-		return visitor{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " has just started without a leader, and may not know this token yet: try another node"}
+		return visitor{}, &rpc.Error{Code: rpc.CodeNoQuorum, Message: string(s.Node) + " has just started without a leader, and may not know this token yet: try another node"}
 	case strings.HasPrefix(secret, sessionPrefix):
-		return visitor{}, api.Refuse("your login is not valid any more: it has expired, or its token is revoked. Enter a token to log in again")
+		return visitor{}, rpc.Refuse("your login is not valid any more: it has expired, or its token is revoked. Enter a token to log in again")
 	}
-	return visitor{}, api.Refuse("this token is not valid: it is mistyped, expired or revoked. `keepone web token add` creates a new one")
+	return visitor{}, rpc.Refuse("this token is not valid: it is mistyped, expired or revoked. `keepone web token add` creates a new one")
 }
 
 // logIn returns the cookie for a visitor who has brought a token or a pass. A browser keeps one session on all nodes,

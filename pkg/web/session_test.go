@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -30,7 +30,7 @@ type pages struct {
 
 func (p *pages) Propose(ctx context.Context, c core.Command) (core.Outcome, error) {
 	if p.noQuorum {
-		return core.Refused, api.ErrNoLeader
+		return core.Refused, rpc.ErrNoLeader
 	}
 	return p.OneMember.Propose(ctx, c)
 }
@@ -93,7 +93,7 @@ func (p *pages) want(role Role, cookies ...string) {
 	for name, s := range p.nodes {
 		for i, cookie := range cookies {
 			got, err := s.visitorOf(cookie)
-			if name != p.cutOff && (got.role != role || api.IsRefused(err) != (role == "")) {
+			if name != p.cutOff && (got.role != role || rpc.IsRefused(err) != (role == "")) {
 				p.t.Errorf("%s gives cookie %d the role %q, want %q: %v", name, i, got.role, role, err)
 			}
 		}

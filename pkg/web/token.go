@@ -15,7 +15,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -110,11 +110,11 @@ func (s *Server) addWebToken(ctx context.Context, c requests.Caller, ask AddToke
 	}
 	switch {
 	case !webTokenName().MatchString(ask.Name):
-		return TokenMade{}, api.Refuse("%q is not a valid token name: use up to 40 letters, digits and . _ @ + -", core.Truncate(ask.Name, 40))
+		return TokenMade{}, rpc.Refuse("%q is not a valid token name: use up to 40 letters, digits and . _ @ + -", core.Truncate(ask.Name, 40))
 	case !slices.Contains(roles, ask.Role):
-		return TokenMade{}, api.Refuse("%q is not a role: it must be view or operate", core.Truncate(string(ask.Role), 40))
+		return TokenMade{}, rpc.Refuse("%q is not a role: it must be view or operate", core.Truncate(string(ask.Role), 40))
 	case ask.For <= 0 || ask.For > maxWebTokenLife:
-		return TokenMade{}, api.Refuse("a token must expire, after 10 years at most: --for 90d")
+		return TokenMade{}, rpc.Refuse("a token must expire, after 10 years at most: --for 90d")
 	}
 	token := webTokenPrefix + rand.Text() // 130 random bits
 	err := s.CommitChange(ctx, addToken(ask.Name, storedToken{Hash: hashWebToken(token), Role: ask.Role, For: ask.For}, c.Name+" on "+string(s.Node), s.Cluster.Now()))

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -18,7 +18,7 @@ import (
 func TestWebTokens(t *testing.T) {
 	cluster := &requeststest.OneMember{Has: core.State{Level: core.Level, Spec: core.Spec{Cluster: "test"}}}
 	s := handled(&Server{Server: &requests.Server{Node: "n1", Cluster: cluster}})
-	root := requests.Caller{Name: "root", Access: api.AccessChange}
+	root := requests.Caller{Name: "root", Access: rpc.AccessChange}
 	add := func(name string, role Role, lasts time.Duration) (string, error) {
 		made, err := s.addWebToken(t.Context(), root, AddToken{Name: name, Role: role, For: lasts}, nil)
 		return made.Token, err
@@ -46,7 +46,7 @@ func TestWebTokens(t *testing.T) {
 		"10 years":               second(add("bob", RoleView, 1<<62)),
 		"there is no t":          second(s.revokeWebToken(t.Context(), root, RevokeToken{Name: "bob"}, nil)),
 	} {
-		if api.CodeOf(refused) != api.CodeRefused || !strings.Contains(refused.Error(), want) {
+		if rpc.CodeOf(refused) != rpc.CodeRefused || !strings.Contains(refused.Error(), want) {
 			t.Errorf("want %q, got %v", want, refused)
 		}
 	}
@@ -85,10 +85,10 @@ func TestTokenWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &requeststest.OneMember{Has: core.State{Spec: core.Spec{Cluster: "test"}}}
 		s := &Server{Server: &requests.Server{Node: "n1", Cluster: cluster, Started: time.Now(), Current: make(chan struct{})}}
-		if _, err := s.Web(t.Context(), Request{Token: "x", Method: MethodUser}, nil); api.CodeOf(err) != api.CodeNoQuorum {
+		if _, err := s.Web(t.Context(), Request{Token: "x", Method: MethodUser}, nil); rpc.CodeOf(err) != rpc.CodeNoQuorum {
 			t.Errorf("use a token: %v", err)
 		}
-		if _, err := s.addWebToken(t.Context(), requests.Caller{}, AddToken{Name: "ann", Role: RoleView, For: time.Hour}, nil); api.CodeOf(err) != api.CodeNoQuorum {
+		if _, err := s.addWebToken(t.Context(), requests.Caller{}, AddToken{Name: "ann", Role: RoleView, For: time.Hour}, nil); rpc.CodeOf(err) != rpc.CodeNoQuorum {
 			t.Errorf("add a token: %v", err)
 		}
 	})

@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage"
@@ -51,11 +51,11 @@ type Server struct {
 	*requests.Server
 	CA func() ([]byte, error) // returns the certificate that browsers have to trust, as PEM
 	// Ceph returns Ceph's layout.
-	Ceph func(context.Context) (op.Ceph, error)
+	Ceph func(context.Context) (api.Ceph, error)
 	// CephHealth returns Ceph's health.
 	CephHealth func(context.Context) (ceph.Health, error)
 	// Own returns what the features report about this node. It does not block.
-	Own func() op.Own
+	Own func() api.Own
 	// PowerOn powers a node on through its BMC. It returns true if the BMC has confirmed that.
 	PowerOn func(context.Context, core.NodeName) bool
 
@@ -69,7 +69,7 @@ func Register(d *feature.Daemon) {
 	s := &Server{
 		Server: d.Requests, CA: d.Keys.WebCA, Ceph: d.Survey, loggedOut: make(chan struct{}, 1),
 		PowerOn: func(ctx context.Context, node core.NodeName) bool {
-			power, err := d.Power.Do(ctx, op.Power{Node: node, On: true}, "a drill of the web page")
+			power, err := d.Power.Do(ctx, api.Power{Node: node, On: true}, "a drill of the web page")
 			return err == nil && power.On
 		},
 	}
@@ -80,7 +80,7 @@ func Register(d *feature.Daemon) {
 		}
 		return *response.Health, nil
 	}
-	s.Own = func() (own op.Own) {
+	s.Own = func() (own api.Own) {
 		for _, add := range d.Own {
 			add(&own)
 		}
@@ -105,18 +105,18 @@ func Register(d *feature.Daemon) {
 }
 
 func (s *Server) handle() {
-	requests.Handle(s.Server, MethodAddToken, api.AccessChange, s.addWebToken)
-	requests.Handle(s.Server, MethodListTokens, api.AccessRead, s.listWebTokens)
-	requests.Handle(s.Server, MethodRevokeToken, api.AccessChange, s.revokeWebToken)
-	requests.Handle(s.Server, MethodCA, api.AccessRead, s.webCA)
+	requests.Handle(s.Server, MethodAddToken, rpc.AccessChange, s.addWebToken)
+	requests.Handle(s.Server, MethodListTokens, rpc.AccessRead, s.listWebTokens)
+	requests.Handle(s.Server, MethodRevokeToken, rpc.AccessChange, s.revokeWebToken)
+	requests.Handle(s.Server, MethodCA, rpc.AccessRead, s.webCA)
 }
 
 // servePage runs keepone-web until ctx is cancelled, and serves it on a socket that accepts only Method. An error
 // is only logged, because the daemon can work without the page.
 func (s *Server) servePage(ctx context.Context, socket string, page *launch.Launcher) {
-	local := api.NewLocal(s.Log)
+	local := rpc.NewLocal(s.Log)
 	defer func() { _ = local.Close() }()
-	local.Handle(Method, api.AccessRead, api.Typed(func(ctx context.Context, _ api.Caller, ask Request, send func(any) error) (any, error) {
+	local.Handle(Method, rpc.AccessRead, rpc.Typed(func(ctx context.Context, _ rpc.Caller, ask Request, send func(any) error) (any, error) {
 		return s.Web(ctx, ask, send)
 	}))
 	err := local.Listen(socket)

@@ -7,9 +7,9 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/leader"
 	"github.com/keepone-ha/keepone/pkg/cluster/observe"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
@@ -230,7 +230,7 @@ func (d *daemon) proposeIn(p *process, s *span, c core.Command) (core.Outcome, e
 		}
 		p.sleep(50 * time.Millisecond)
 	}
-	return core.Refused, api.ErrNoLeader
+	return core.Refused, rpc.ErrNoLeader
 }
 
 // committed waits for the outcome of an entry.

@@ -7,13 +7,13 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
@@ -103,9 +103,9 @@ func (d *daemon) commit(ctx context.Context, c core.Command) error {
 	case core.Done:
 		return nil
 	case core.Refused:
-		return api.Refuse("refused")
+		return rpc.Refuse("refused")
 	}
-	return &api.Error{Code: api.CodeUnknown, Message: "not known to be committed"}
+	return &rpc.Error{Code: rpc.CodeUnknown, Message: "not known to be committed"}
 }
 
 // setModeAt is the leader's call to another member, whose Pacemaker it uses.
@@ -113,7 +113,7 @@ func (d *daemon) setModeAt(ctx context.Context, name core.NodeName, ask manager.
 	m := d.n.w.names[name]
 	processOf(ctx).sleep(d.n.w.net.latency(d.n, m))
 	if m.daemon == nil || !d.n.w.net.connected(d.n, m) {
-		return &api.UnreachableError{Node: name, Err: api.ErrNoDaemon}
+		return &rpc.UnreachableError{Node: name, Err: rpc.ErrNoDaemon}
 	}
 	_, err := m.daemon.request(ctx, func(ctx context.Context) (any, error) {
 		return nil, m.daemon.maintenance.Serve(ctx, d.n.name, ask)
@@ -141,7 +141,7 @@ func (w *World) drive(c core.AddRequest) bool {
 		if d == nil || !n.alive() || !d.ready {
 			continue
 		}
-		ask := op.Request{Kind: c.RequestKind, Service: c.Service, Node: c.Node, For: c.For}
+		ask := api.Request{Kind: c.RequestKind, Service: c.Service, Node: c.Node, For: c.For}
 		d.run(func(p *process) {
 			answer, err := d.requests.Do(p.ctx(p.within(0)), requests.Caller{Name: "operator"}, ask, func(any) error { return nil })
 			w.say("%s %s%s at %s: %s %v", ask.Kind, ask.Service, ask.Node, n.name, answer.Text, err)
@@ -153,7 +153,7 @@ func (w *World) drive(c core.AddRequest) bool {
 }
 
 // facts are the leader's, or the daemon's own if no leader answers.
-func (d *daemon) facts(ctx context.Context) op.Facts {
+func (d *daemon) facts(ctx context.Context) api.Facts {
 	by := d
 	if l := d.hint; l != nil && l.daemon != nil && l.daemon.barrier && d.n.w.net.connected(d.n, l) {
 		processOf(ctx).sleep(d.n.w.net.latency(d.n, l))
@@ -161,7 +161,7 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 			by = l.daemon
 		}
 	}
-	f := op.Facts{
+	f := api.Facts{
 		View: by.observer.View(*by.state(), by.n.read(), d.n.w.raft.voterNames()), Now: by.clusterNow(), At: time.Unix(0, 0).Add(by.n.w.now + by.wall),
 		FromFollower: !by.leads || !by.barrier, Quorum: d.n.w.raft.verified(by.n), Links: by.linkAges(), StateTime: by.state().Now,
 	}

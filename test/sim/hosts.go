@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
@@ -70,7 +70,7 @@ func askHostFence(w *World, n *node, a Act) func() {
 		switch {
 		case err == nil && answer.State == core.RequestDone && isOn && !n.belied:
 			w.checks.breaks("I3: the front-end learns that %s is fenced, and it is on", n.name)
-		case !lost && api.CodeOf(err) != api.CodeRefused:
+		case !lost && rpc.CodeOf(err) != rpc.CodeRefused:
 			w.say("%s was well when its monitoring failed", n.name)
 		}
 	})

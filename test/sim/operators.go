@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
@@ -64,7 +64,7 @@ func (d *daemon) callMember(ctx context.Context, name core.NodeName, _ string, r
 	if err != nil {
 		return err
 	}
-	away := &api.UnreachableError{Node: name, Err: api.ErrNoDaemon}
+	away := &rpc.UnreachableError{Node: name, Err: rpc.ErrNoDaemon}
 	processOf(ctx).sleep(w.net.latency(d.n, m))
 	if m.daemon == nil || m != d.n && !w.net.connected(d.n, m) {
 		return away
@@ -116,12 +116,12 @@ func (u *upgraded) undone(c *checks, name string) {
 func (d *daemon) runCommand(ctx context.Context, service core.ServiceName, _ []string, _ io.Writer) (int, error) {
 	p, h := processOf(ctx), d.n.holding(service)
 	if d.commands[service] {
-		return -1, api.Refuse("another command runs in the container")
+		return -1, rpc.Refuse("another command runs in the container")
 	}
 	d.commands[service] = true
 	defer delete(d.commands, service)
 	if !h.running || h.withoutInit || h.client == nil {
-		return -1, api.Refuse("the container does not run")
+		return -1, rpc.Refuse("the container does not run")
 	}
 	img, turn, u := h.client.img, h.turn, &upgraded{}
 	for _, s := range img.snaps {
@@ -203,7 +203,7 @@ func (w *World) useAt(n *node, method string, in any, ended func(answer any, err
 	}
 	d := n.daemon
 	return d.run(func(p *process) {
-		answer, err := d.requests.Serve(p.ctx(p.within(0)), requests.Caller{Name: "operator", Access: api.AccessChange}, method, body, func(any) error { return nil })
+		answer, err := d.requests.Serve(p.ctx(p.within(0)), requests.Caller{Name: "operator", Access: rpc.AccessChange}, method, body, func(any) error { return nil })
 		if w.say("%s %s at %s: %+v %v", method, body, n.name, answer, err); err != nil {
 			w.note(eventRefused, "%v", err)
 		}
@@ -257,7 +257,7 @@ func askRollback(w *World, img *image, service core.ServiceName, a Act) {
 	w.use(volume.MethodRollback, volume.RollbackRequest{Service: service, To: to.Name}, func(answer any, err error) {
 		done, _ := answer.(volume.RolledBack)
 		switch {
-		case api.CodeOf(err) == api.CodeRefused:
+		case rpc.CodeOf(err) == rpc.CodeRefused:
 			if img.past.wanted[to.ID]--; img.past.wanted[to.ID] == 0 && img.past.begun[to.ID] > begun {
 				w.checks.breaks("I8: a volume is rolled back to %s, and the request was refused: %v", to.Name, err)
 			}

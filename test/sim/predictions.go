@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
@@ -154,7 +154,7 @@ func summaries(s diagnosis.Status, isUnplugged bool, details []verdict) []verdic
 	if isUnplugged && s.Tolerance.NeedsBMC {
 		return nil
 	}
-	isDoubtful := func(c op.Check) bool { return !c.OK || c.Note }
+	isDoubtful := func(c api.Check) bool { return !c.OK || c.Note }
 	var sources []string
 	if s.Tolerance.Answer == diagnosis.ToleranceYes {
 		sources = append(sources, "status")

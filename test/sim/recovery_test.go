@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -127,7 +127,7 @@ func TestNodeIsNotRemovedWhileVMsDependOnIt(t *testing.T) {
 	p := play(t, "nodes 4\nguests 1\nprefer one n2\nat 20s pull-plug n3\nat 35s ask-confirm n3\nrun 70s", func(w *World) {
 		for _, at := range []time.Duration{30 * time.Second, time.Minute} {
 			w.at(at, func() {
-				w.useAt(w.nodes[0], op.MethodLeave, op.Leave{Node: "n3"}, func(_ any, err error) { results = append(results, err) })
+				w.useAt(w.nodes[0], api.MethodLeave, api.Leave{Node: "n3"}, func(_ any, err error) { results = append(results, err) })
 			})
 		}
 	})

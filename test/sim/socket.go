@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
@@ -16,7 +16,7 @@ func (n *node) call(ctx context.Context, method string, req, resp any) error {
 	processOf(ctx).sleep(n.w.between(time.Millisecond, 5*time.Millisecond))
 	d := n.daemon
 	if d == nil {
-		return fmt.Errorf("open socket: %w", api.ErrNoDaemon)
+		return fmt.Errorf("open socket: %w", rpc.ErrNoDaemon)
 	}
 	answer, err := d.request(ctx, func(ctx context.Context) (any, error) { return d.handle(ctx, method, req) })
 	switch to := resp.(type) {
@@ -52,7 +52,7 @@ func (d *daemon) request(ctx context.Context, f func(context.Context) (any, erro
 		}
 	}
 	if !answered {
-		return nil, &api.Error{Code: api.CodeUnknown, Message: "the daemon went away"}
+		return nil, &rpc.Error{Code: rpc.CodeUnknown, Message: "the daemon went away"}
 	}
 	return answer, err
 }

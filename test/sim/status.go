@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -23,19 +23,19 @@ var statusFeatures = []diagnosis.Feature{opennebula.Status, opennebula.Protectio
 func (w *World) status() diagnosis.Status { return diagnosis.NewStatus(w.snapshot(), statusFeatures) }
 
 // snapshot returns what the leader gives to the command line.
-func (w *World) snapshot() op.Snapshot {
+func (w *World) snapshot() api.Snapshot {
 	leader := w.raft.leader
 	state := *leader.daemon.state()
-	facts := op.Facts{
+	facts := api.Facts{
 		Self: leader.name, Leader: leader.name, Quorum: true, Now: leader.daemon.clusterNow(), At: w.wall(),
-		View: leader.daemon.observer.View(state, leader.read(), w.raft.voterNames()), Own: map[core.NodeName]op.Own{},
+		View: leader.daemon.observer.View(state, leader.read(), w.raft.voterNames()), Own: map[core.NodeName]api.Own{},
 		Links: leader.daemon.linkAges(), BMC: map[core.NodeName]string{}, Forecast: leader.forecast(),
 	}
 	facts.View.CorosyncQuorate = leader.daemon.corosyncQuorate()
 	outlook := readiness.NewCephOutlook(state.Spec, w.surveyCeph(), facts.Now)
 	for _, n := range w.nodes {
 		if n.daemon != nil {
-			own := op.Own{Ceph: outlook}
+			own := api.Own{Ceph: outlook}
 			opennebula.OwnRepairs.Set(&own.Extra, n.daemon.frontEnd.RepairsLeft())
 			facts.Own[n.name] = own
 		}
@@ -43,17 +43,17 @@ func (w *World) snapshot() op.Snapshot {
 	for _, machine := range state.Spec.Machines() {
 		facts.BMC[machine.Name], _ = state.BMCProblem(facts.View, machine.Name)
 	}
-	return op.Snapshot{State: state, Facts: facts}
+	return api.Snapshot{State: state, Facts: facts}
 }
 
 // surveyCeph returns the layout of the simulated Ceph. Its pools need no particular OSD.
-func (w *World) surveyCeph() op.Ceph {
+func (w *World) surveyCeph() api.Ceph {
 	if !w.ceph.answers() {
-		return op.Ceph{Problem: "Ceph does not answer"}
+		return api.Ceph{Problem: "Ceph does not answer"}
 	}
 	survey := pkgceph.Survey{Access: pkgceph.Access{MarksDown: true}}
 	if !w.shape.Converged {
-		return op.Ceph{Survey: survey}
+		return api.Ceph{Survey: survey}
 	}
 	for i, n := range w.nodes {
 		name := string(n.name)
@@ -62,7 +62,7 @@ func (w *World) surveyCeph() op.Ceph {
 		}
 		survey.Layout.OSDs = append(survey.Layout.OSDs, pkgceph.OSD{ID: i, Host: name, Up: n.alive()})
 	}
-	return op.Ceph{Survey: survey}
+	return api.Ceph{Survey: survey}
 }
 
 // isAdvised reports whether a card of the status prints a command, and does not say to wait.
@@ -112,7 +112,7 @@ func (w *World) bootUnlessFenced(n *node) {
 		w.excused.use(excuseNoQuorum)
 		n.boot()
 	case w.isAdvised("keepone power on %s", n.name):
-		w.use(op.MethodPowerOn, op.PowerOn{Machine: n.name}, nothing)
+		w.use(api.MethodPowerOn, api.PowerOn{Machine: n.name}, nothing)
 	case w.hasAdvice(n.name, "check its power"), w.hasAdvice(n.name, "power it on"), w.hasAdvice(n.name, "power "+string(n.name)+" on"):
 		n.boot() // with its power button, because keepone can't use its device
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
@@ -112,7 +112,7 @@ func (n *node) relay(p *process, s *span, target *node) relay.Relay {
 			d := n.daemon
 			switch {
 			case d == nil:
-				return pacemaker.Fenced{}, api.ErrNoDaemon
+				return pacemaker.Fenced{}, rpc.ErrNoDaemon
 			case d.hung:
 				p.sleep(shellTimeout)
 				return pacemaker.Fenced{}, relay.ErrDeaf
@@ -135,12 +135,12 @@ func (n *node) relay(p *process, s *span, target *node) relay.Relay {
 			p.sleep(n.w.net.latency(n, m))
 			d := m.daemon
 			if d == nil || !n.w.net.connected(n, m) {
-				return pacemaker.Fenced{}, &api.UnreachableError{Node: name, Err: api.ErrNoDaemon}
+				return pacemaker.Fenced{}, &rpc.UnreachableError{Node: name, Err: rpc.ErrNoDaemon}
 			}
 			fenced, err := d.fenced(ctx, pacemaker.Fence{Node: target.name, By: "fence_keepone", SpareVMs: n.w.shape.SpareVMs})
 			p.sleep(n.w.net.latency(m, n))
 			if m.daemon != d || !n.w.net.connected(n, m) {
-				return pacemaker.Fenced{}, &api.UnreachableError{Node: name, Err: api.ErrNoDaemon}
+				return pacemaker.Fenced{}, &rpc.UnreachableError{Node: name, Err: rpc.ErrNoDaemon}
 			}
 			return fenced, err
 		},

@@ -6,11 +6,11 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // PrintCephRemoval prints the script of `keepone ceph setup --remove`.
@@ -30,7 +30,7 @@ func PrintCephRemoval(ctx context.Context, c *console.Console) error {
 }
 
 // isBackInUse reports whether a machine is up. keepone takes a machine back only when its old clients of Ceph are gone.
-func isBackInUse(snapshot op.Snapshot, machine core.NodeName) bool {
+func isBackInUse(snapshot api.Snapshot, machine core.NodeName) bool {
 	isUp := snapshot.State.Nodes[machine].State == core.NodeOnline || snapshot.Facts.View.Hosts[machine].Live == core.LiveOnline
 	return isUp && !opennebula.StorageFenceOf(&snapshot.State, machine).IsActive()
 }

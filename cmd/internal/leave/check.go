@@ -8,10 +8,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -19,7 +19,7 @@ import (
 const spareBytes = 1 << 30
 
 // check returns why the service can't leave now. It changes nothing.
-func (d *departure) check(snapshot op.Snapshot) error {
+func (d *departure) check(snapshot api.Snapshot) error {
 	state := &snapshot.State
 	spec := state.Spec.Service(d.Service)
 	if spec == nil {
@@ -75,7 +75,7 @@ func checkCloud(s *core.State) error {
 	return nil
 }
 
-func (d *departure) checkShares(snapshot op.Snapshot, spec core.ServiceSpec) error {
+func (d *departure) checkShares(snapshot api.Snapshot, spec core.ServiceSpec) error {
 	for _, share := range spec.Shares {
 		if state, _ := volume.ShareStateOn(snapshot.Facts, snapshot.Facts.Self, spec.Name, share); state.Problem != "" && !share.Optional {
 			return fmt.Errorf("on this node, %s", state.Problem)
@@ -85,7 +85,7 @@ func (d *departure) checkShares(snapshot op.Snapshot, spec core.ServiceSpec) err
 }
 
 // checkSpace compares with the usage that the holder reports. Without a holder, only the copy can find out.
-func (d *departure) checkSpace(snapshot op.Snapshot) error {
+func (d *departure) checkSpace(snapshot api.Snapshot) error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(d.Path, &disk); err != nil {
 		return fmt.Errorf("read %s: %w", d.Path, err)

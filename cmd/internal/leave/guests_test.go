@@ -5,16 +5,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
 // stoppedFrontEnd returns a cluster whose front-end is stopped, and restarts the VMs of the node n1.
-func stoppedFrontEnd(t *testing.T) op.Snapshot {
-	var snapshot op.Snapshot
+func stoppedFrontEnd(t *testing.T) api.Snapshot {
+	var snapshot api.Snapshot
 	snapshot.Facts.Quorum = true
 	state := &snapshot.State
 	state.Level = core.Level

@@ -19,13 +19,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -112,7 +112,7 @@ func lock(path string) (unlock func(), err error) {
 }
 
 // move does everything but the start of the container.
-func (d *departure) move(ctx context.Context, before op.Snapshot) error {
+func (d *departure) move(ctx context.Context, before api.Snapshot) error {
 	if err := d.c.Confirm(ctx, fmt.Sprintf("%s stops, and is copied to %s on %s. It is unavailable during the copy, and VMs keep running. Afterwards it runs "+
 		"there without keepone: neither it nor the VMs are restarted after a failure.", d.Service, d.dir, before.Facts.Self)); err != nil {
 		return err
@@ -185,7 +185,7 @@ func (d *departure) removeUnusedDirectory() {
 
 // stop returns the epoch of the service's last run, once the leader has confirmed that it is stopped. c prints the progress.
 func (d *departure) stop(ctx context.Context, c *console.Console) (core.Epoch, error) {
-	if _, err := c.SendRequest(ctx, op.Request{Kind: core.RequestStop, Service: d.Service}); err != nil {
+	if _, err := c.SendRequest(ctx, api.Request{Kind: core.RequestStop, Service: d.Service}); err != nil {
 		return 0, err
 	}
 	snapshot, err := d.c.Snapshot(ctx)

@@ -15,10 +15,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Method returns one part of one node, on the local socket and between the nodes: Request → []byte.
@@ -83,7 +83,7 @@ func (b *Bundle) miss(format string, args ...any) {
 
 func (b *Bundle) addDocument(ctx context.Context, c *console.Console) {
 	var document core.Document
-	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &document); err != nil {
+	if err := c.Query(ctx, api.MethodConfig, struct{}{}, &document); err != nil {
 		b.miss("the cluster document: %v", err)
 		return
 	}

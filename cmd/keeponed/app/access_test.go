@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/membership"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
@@ -78,15 +78,15 @@ func (d *daemons) start(name core.NodeName) *App {
 // join lets a node join through n1, and starts its daemon.
 func (d *daemons) join(name core.NodeName) *App {
 	d.t.Helper()
-	ask, err := json.Marshal(op.Token{Node: name})
+	ask, err := json.Marshal(api.Token{Node: name})
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	made, err := d.apps["n1"].requests.Serve(d.t.Context(), requests.Caller{Access: api.AccessChange}, op.MethodToken, ask, nil)
+	made, err := d.apps["n1"].requests.Serve(d.t.Context(), requests.Caller{Access: rpc.AccessChange}, api.MethodToken, ask, nil)
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	token, err := pki.ParseToken(made.(op.TokenMade).Token)
+	token, err := pki.ParseToken(made.(api.TokenMade).Token)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func (d *daemons) join(name core.NodeName) *App {
 		d.t.Fatal(err)
 	}
 	n.Request.Links = file.Links
-	answer, err := api.Join(d.t.Context(), n, []netip.AddrPort{netip.AddrPortFrom(d.files["n1"].Links[0], file.Ports.API)}, nil)
+	answer, err := rpc.Join(d.t.Context(), n, []netip.AddrPort{netip.AddrPortFrom(d.files["n1"].Links[0], file.Ports.API)}, nil)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -128,12 +128,12 @@ func (d *daemons) await(what core.NodeName, ok func() bool) {
 
 // hears returns why a member does not answer a peer with this identity.
 func (d *daemons) hears(by *pki.Identity, member core.NodeName) error {
-	dialer := api.NewDialer(by, func(name core.NodeName) []netip.AddrPort {
+	dialer := rpc.NewDialer(by, func(name core.NodeName) []netip.AddrPort {
 		return []netip.AddrPort{netip.AddrPortFrom(d.files[name].Links[0], d.files[name].Ports.API)}
 	}, nil, nil)
 	log := d.apps["n1"].log
-	mux := api.NewMux(by, nil, log)
-	node := api.NewNode(by.Name, mux, dialer, log)
+	mux := rpc.NewMux(by, nil, log)
+	node := rpc.NewNode(by.Name, mux, dialer, log)
 	defer func() { _ = errors.Join(node.Close(), mux.Close()) }()
 	ctx, cancel := context.WithTimeout(d.t.Context(), 5*time.Second)
 	defer cancel()
@@ -210,7 +210,7 @@ func TestFinalizeLearnsKeys(t *testing.T) {
 		t.Errorf("names are not enough for an older cluster: %v", err)
 	}
 	d.await("a finalised upgrade", func() bool {
-		_, err := n2.opFinalize(t.Context(), api.Caller{}, nil, nil)
+		_, err := n2.opFinalize(t.Context(), rpc.Caller{}, nil, nil)
 		if err != nil && !strings.Contains(err.Error(), "not every node is known to run the new version") {
 			t.Fatal(err)
 		}

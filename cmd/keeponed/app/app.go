@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/leader"
@@ -23,6 +22,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/observe"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
@@ -63,8 +63,8 @@ type App struct {
 	instance core.BootID
 
 	members    *membership.Members
-	mux        *api.Mux
-	peers      *api.Node
+	mux        *rpc.Mux
+	peers      *rpc.Node
 	replica    *replica.Replica
 	observer   *observe.Observer
 	helpers    worker.Helpers
@@ -84,7 +84,7 @@ type App struct {
 	began   time.Time
 	current chan struct{} // closed once State has all that was committed before this daemon started
 
-	local    *api.Local
+	local    *rpc.Local
 	requests *requests.Server
 	status   *status.Collector
 	power    *power.Switch
@@ -195,21 +195,21 @@ func (a *App) Start(ctx context.Context) (err error) {
 			a.Stop()
 		}
 	}()
-	mux := api.NewMux(a.id, a.members.Admit, a.log)
+	mux := rpc.NewMux(a.id, a.members.Admit, a.log)
 	a.mux = mux
-	dialer := api.NewDialer(a.id, a.addresses, a.members.Admit, nil)
-	a.peers = api.NewNode(a.file.Name, mux, dialer, a.log)
+	dialer := rpc.NewDialer(a.id, a.addresses, a.members.Admit, nil)
+	a.peers = rpc.NewNode(a.file.Name, mux, dialer, a.log)
 	a.onStop(func() { _ = a.peers.Close() })
 	a.peers.Handle(methodReport, a.serveReport)
 	a.peers.Handle(methodApplied, a.serveApplied)
 	a.peers.Handle(methodTime, a.serveTime)
 	a.checks.serve(a.peers)
 	a.peers.Handle(membership.MethodKey, a.members.ServeKey)
-	api.ServeJoin(mux, a.id, a.members.Greet, a.members.Introduce, a.members.Redeem)
+	rpc.ServeJoin(mux, a.id, a.members.Greet, a.members.Introduce, a.members.Redeem)
 	a.onStop(func() { _ = mux.Close() }) // after the replica: Close waits for connections, and one of Raft's may wait for a disk that hangs
 	a.replica, err = replica.New(replica.Options{
 		Self: a.file.Name, Incarnation: a.id.Incarnation, DataDir: a.file.DataDir,
-		Stream: api.NewStream(a.file.Name, mux, dialer), Caller: a.peers,
+		Stream: rpc.NewStream(a.file.Name, mux, dialer), Caller: a.peers,
 		ElectionTimeout: a.electionAtStart(), Logger: a.log, Authorize: a.authority, CheckOnLeader: func(c core.Command) error { return a.leader.Permits(c) },
 		OnApply: func(core.State) { wake(a.decideNow) },
 	})
@@ -220,7 +220,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 	a.members.UseReplica(a.replica)
 	a.leader = a.newLeader()
 	a.leader.Restrain(a.guard) // I5: before any loop runs
-	a.local = api.NewLocal(a.log)
+	a.local = rpc.NewLocal(a.log)
 	a.requests = a.newRequests(ctx)
 	a.power = power.New(a.replica.State, a.bmcs, a.log)
 	a.power.WakeWith(netif.Wake)
@@ -264,9 +264,9 @@ func (a *App) electionAtStart() time.Duration {
 func (a *App) onStop(f func()) { a.stop = append(a.stop, f) }
 
 // listen serves the node port on every link.
-func (a *App) listen(ctx context.Context, mux *api.Mux) error {
+func (a *App) listen(ctx context.Context, mux *rpc.Mux) error {
 	for _, link := range a.file.Links {
-		l, err := api.Listen(ctx, netip.AddrPortFrom(link, a.file.Ports.API))
+		l, err := rpc.Listen(ctx, netip.AddrPortFrom(link, a.file.Ports.API))
 		if err != nil {
 			return fmt.Errorf("start keeponed: %w", err)
 		}

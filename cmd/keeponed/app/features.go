@@ -5,6 +5,7 @@ import (
 
 	"github.com/keepone-ha/keepone/cmd/features"
 	support "github.com/keepone-ha/keepone/cmd/internal/support/server"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -15,7 +16,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/notify/sender"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/pins"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
@@ -48,7 +48,7 @@ func (a *App) register() feature.Offers {
 			Requests: a.requests, Local: a.local, Peers: a.peers, Power: a.power, Views: features.Views,
 			Leads: a.leads, VerifyQuorum: a.replica.VerifyQuorum,
 			View: func(state core.State) core.View { return a.observer.View(state, boottime.Now(), a.voters()) },
-			Survey: func(ctx context.Context) (op.Ceph, error) {
+			Survey: func(ctx context.Context) (api.Ceph, error) {
 				return a.checks.surveys.do(ctx, a.file.Name, a.checks.checker.Ceph)
 			},
 			AskCeph:   func(ctx context.Context, r worker.Request) (worker.Response, error) { return a.checks.ceph.Ask(ctx, r) },

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
@@ -36,15 +36,15 @@ type checks struct {
 	uplinks     *readiness.Uplinks
 	outlook     *readiness.OutlookWatch
 	checker     readiness.Checker
-	survey      func(context.Context) op.Ceph
+	survey      func(context.Context) api.Ceph
 	public      func(core.State) core.State // removes the secrets
 	startFailed chan struct{}               // 1: check storage now
 
 	findings    shared[core.NodeName, readiness.Findings] // by this node's name, like the next three
-	doctors     shared[core.NodeName, op.Doctor]
-	fenceChecks shared[core.NodeName, op.FenceCheck]
-	surveys     shared[core.NodeName, op.Ceph]
-	costs       shared[core.NodeName, op.Cost] // by the node that would be powered off
+	doctors     shared[core.NodeName, api.Doctor]
+	fenceChecks shared[core.NodeName, api.FenceCheck]
+	surveys     shared[core.NodeName, api.Ceph]
+	costs       shared[core.NodeName, api.Cost] // by the node that would be powered off
 }
 
 // newChecks connects the checks. They use the other parts of a when they run.
@@ -116,7 +116,7 @@ func (h storageHelper) Do(ctx context.Context, r worker.Request) (worker.Respons
 }
 
 // serve handles the requests of other members.
-func (c *checks) serve(peers *api.Node) {
+func (c *checks) serve(peers *rpc.Node) {
 	peers.Handle(readiness.MethodFindings, c.serveFindings)
 	peers.Handle(readiness.MethodMachine, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
 		return readiness.LocalMachine(), nil
@@ -138,16 +138,16 @@ func (c *checks) serveFindings(ctx context.Context, _ core.NodeName, _ json.RawM
 	return c.findings.do(ctx, c.checker.Self, c.checker.Findings)
 }
 
-func (c *checks) opDoctor(ctx context.Context, _ api.Caller, _ json.RawMessage, send func(any) error) (any, error) {
+func (c *checks) opDoctor(ctx context.Context, _ rpc.Caller, _ json.RawMessage, send func(any) error) (any, error) {
 	ctx, stop := readiness.WithProgress(ctx, send)
 	defer stop()
 	return c.doctors.do(ctx, c.checker.Self, c.checker.Doctor)
 }
 
-func (c *checks) opFenceCheck(ctx context.Context, _ api.Caller, _ json.RawMessage, send func(any) error) (any, error) {
+func (c *checks) opFenceCheck(ctx context.Context, _ rpc.Caller, _ json.RawMessage, send func(any) error) (any, error) {
 	ctx, stop := readiness.WithProgress(ctx, send)
 	defer stop()
-	return c.fenceChecks.do(ctx, c.checker.Self, func(ctx context.Context) op.FenceCheck {
+	return c.fenceChecks.do(ctx, c.checker.Self, func(ctx context.Context) api.FenceCheck {
 		check := c.checker.FenceCheck(ctx)
 		check.Look.State = c.public(check.Look.State)
 		return check
@@ -155,10 +155,10 @@ func (c *checks) opFenceCheck(ctx context.Context, _ api.Caller, _ json.RawMessa
 }
 
 // surveyWith returns a function that queries Ceph's layout and the permissions of this node's key.
-func surveyWith(survey func(context.Context, core.Spec) (ceph.Survey, error), a *App) func(context.Context) op.Ceph {
-	return func(ctx context.Context) op.Ceph {
+func surveyWith(survey func(context.Context, core.Spec) (ceph.Survey, error), a *App) func(context.Context) api.Ceph {
+	return func(ctx context.Context) api.Ceph {
 		found, err := survey(ctx, a.replica.State().Spec)
-		response := op.Ceph{User: a.ceph().User, Survey: found}
+		response := api.Ceph{User: a.ceph().User, Survey: found}
 		if err != nil {
 			response.Problem = err.Error()
 		}
@@ -166,13 +166,13 @@ func surveyWith(survey func(context.Context, core.Spec) (ceph.Survey, error), a 
 	}
 }
 
-func (c *checks) opCeph(ctx context.Context, _ api.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
+func (c *checks) opCeph(ctx context.Context, _ rpc.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
 	return c.surveys.do(ctx, c.checker.Self, c.survey)
 }
 
 // opCosts returns what Ceph would lose if a node were powered off.
-func (a *App) opCosts(ctx context.Context, _ api.Caller, in op.Costs, _ func(any) error) (any, error) {
-	return a.checks.costs.do(ctx, in.Node, func(ctx context.Context) op.Cost { return op.Cost{Reason: a.costs(ctx, in.Node)} })
+func (a *App) opCosts(ctx context.Context, _ rpc.Caller, in api.Costs, _ func(any) error) (any, error) {
+	return a.checks.costs.do(ctx, in.Node, func(ctx context.Context) api.Cost { return api.Cost{Reason: a.costs(ctx, in.Node)} })
 }
 
 // host implements readiness.Host.
@@ -211,7 +211,7 @@ func (a *App) volumeFull(ctx context.Context, name core.ServiceName) bool {
 }
 
 // factsForChecks waits until a new leader has the reports of the nodes, because it can't give a verdict before.
-func (a *App) factsForChecks(ctx context.Context) op.Facts {
+func (a *App) factsForChecks(ctx context.Context) api.Facts {
 	facts := a.requests.Facts(ctx)
 	if facts.Quorum && !facts.View.Settled {
 		facts = a.requests.SettledFacts(ctx)

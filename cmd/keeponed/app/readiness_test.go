@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
@@ -28,29 +28,29 @@ func TestChecksAreShared(t *testing.T) {
 			})
 		})
 		run(func() {
-			_, _ = c.doctors.do(t.Context(), "", func(context.Context) op.Doctor {
+			_, _ = c.doctors.do(t.Context(), "", func(context.Context) api.Doctor {
 				time.Sleep(time.Second)
-				return op.Doctor{Checks: make([]op.Check, 7)}
+				return api.Doctor{Checks: make([]api.Check, 7)}
 			})
 		})
 		run(func() {
-			_, _ = c.fenceChecks.do(t.Context(), "", func(context.Context) op.FenceCheck {
+			_, _ = c.fenceChecks.do(t.Context(), "", func(context.Context) api.FenceCheck {
 				time.Sleep(time.Second)
-				return op.FenceCheck{Silent: map[core.NodeName]string{"b": "x"}}
+				return api.FenceCheck{Silent: map[core.NodeName]string{"b": "x"}}
 			})
 		})
 		run(func() {
-			_, _ = c.surveys.do(t.Context(), "", func(context.Context) op.Ceph { time.Sleep(time.Second); return op.Ceph{User: "x"} })
+			_, _ = c.surveys.do(t.Context(), "", func(context.Context) api.Ceph { time.Sleep(time.Second); return api.Ceph{User: "x"} })
 		})
 		run(func() {
-			_, _ = c.costs.do(t.Context(), "b", func(context.Context) op.Cost { time.Sleep(time.Second); return op.Cost{Reason: "x"} })
+			_, _ = c.costs.do(t.Context(), "b", func(context.Context) api.Cost { time.Sleep(time.Second); return api.Cost{Reason: "x"} })
 		})
 		for name, ask := range map[string]func() (any, error){
 			"findings":    func() (any, error) { return c.serveFindings(t.Context(), "b", nil) },
-			"doctor":      func() (any, error) { return c.opDoctor(t.Context(), api.Caller{}, nil, nil) },
-			"fence check": func() (any, error) { return c.opFenceCheck(t.Context(), api.Caller{}, nil, nil) },
-			"ceph":        func() (any, error) { return c.opCeph(t.Context(), api.Caller{}, nil, nil) },
-			"costs":       func() (any, error) { return a.opCosts(t.Context(), api.Caller{}, op.Costs{Node: "b"}, nil) },
+			"doctor":      func() (any, error) { return c.opDoctor(t.Context(), rpc.Caller{}, nil, nil) },
+			"fence check": func() (any, error) { return c.opFenceCheck(t.Context(), rpc.Caller{}, nil, nil) },
+			"ceph":        func() (any, error) { return c.opCeph(t.Context(), rpc.Caller{}, nil, nil) },
+			"costs":       func() (any, error) { return a.opCosts(t.Context(), rpc.Caller{}, api.Costs{Node: "b"}, nil) },
 		} {
 			all.Go(func() {
 				answer, err := ask()
@@ -58,13 +58,13 @@ func TestChecksAreShared(t *testing.T) {
 				switch answer := answer.(type) {
 				case readiness.Findings:
 					shared = answer.Version == "x"
-				case op.Doctor:
+				case api.Doctor:
 					shared = len(answer.Checks) == 7
-				case op.FenceCheck:
+				case api.FenceCheck:
 					shared = answer.Silent["b"] == "x"
-				case op.Ceph:
+				case api.Ceph:
 					shared = answer.User == "x"
-				case op.Cost:
+				case api.Cost:
 					shared = answer.Reason == "x"
 				}
 				if !shared || err != nil {

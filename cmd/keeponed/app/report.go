@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/cluster/observe"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/status"
 )
 
@@ -43,7 +43,7 @@ func (a *App) sendReport(ctx context.Context, leader core.NodeName) {
 type sentReport struct {
 	core.Report
 	Wall   time.Time
-	Own    op.Own
+	Own    api.Own
 	Probes map[core.ServiceName][]core.FailedProbe `json:",omitempty"` // that fail there
 }
 

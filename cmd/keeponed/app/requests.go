@@ -7,11 +7,11 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/version"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/status"
 )
@@ -20,12 +20,12 @@ import (
 func (a *App) newRequests(daemon context.Context) *requests.Server {
 	return &requests.Server{
 		Node: a.file.Name, Cluster: a.replica, Keys: a.id, Log: a.log, Port: a.file.Ports.API, Started: a.began, Current: a.current, Token: rand.Text,
-		Facts: func(ctx context.Context) op.Facts {
+		Facts: func(ctx context.Context) api.Facts {
 			facts := a.status.Best(ctx)
 			a.offers.Manager.CorrectFacts(&facts, a.replica.State().Spec)
 			return facts
 		},
-		AddLocal: func(ctx context.Context, facts *op.Facts, _ core.Spec) {
+		AddLocal: func(ctx context.Context, facts *api.Facts, _ core.Spec) {
 			facts.Guarded = status.Guarded(ctx, a.file.RunDir)
 		},
 		Go:   func(f func(context.Context)) { a.wait.Go(func() { f(daemon) }) },
@@ -38,15 +38,15 @@ func (a *App) openLocal() error {
 	local := a.local
 	a.power.Handle(a.requests)
 	a.requests.ServeLocal(local)
-	local.Handle(op.MethodPower, api.AccessChange, api.Typed(func(ctx context.Context, c api.Caller, ask op.Power, _ func(any) error) (any, error) {
+	local.Handle(api.MethodPower, rpc.AccessChange, rpc.Typed(func(ctx context.Context, c rpc.Caller, ask api.Power, _ func(any) error) (any, error) {
 		return a.power.Do(ctx, ask, c.Name())
 	}))
-	local.Handle(op.MethodFinalize, api.AccessChange, a.whenCurrent(a.opFinalize))
-	local.Handle(op.MethodDoctor, api.AccessRead, a.whenCurrent(a.checks.opDoctor))
-	local.Handle(op.MethodFenceCheck, api.AccessRead, a.whenCurrent(a.checks.opFenceCheck))
-	local.Handle(op.MethodCosts, api.AccessRead, a.whenCurrent(api.Typed(a.opCosts)))
-	local.Handle(op.MethodCeph, api.AccessRead, a.checks.opCeph)
-	if err := local.Listen(api.Socket(a.file.RunDir)); err != nil {
+	local.Handle(api.MethodFinalize, rpc.AccessChange, a.whenCurrent(a.opFinalize))
+	local.Handle(api.MethodDoctor, rpc.AccessRead, a.whenCurrent(a.checks.opDoctor))
+	local.Handle(api.MethodFenceCheck, rpc.AccessRead, a.whenCurrent(a.checks.opFenceCheck))
+	local.Handle(api.MethodCosts, rpc.AccessRead, a.whenCurrent(rpc.Typed(a.opCosts)))
+	local.Handle(api.MethodCeph, rpc.AccessRead, a.checks.opCeph)
+	if err := local.Listen(rpc.Socket(a.file.RunDir)); err != nil {
 		return err
 	}
 	a.onStop(func() { _ = local.Close() })
@@ -54,8 +54,8 @@ func (a *App) openLocal() error {
 }
 
 // whenCurrent makes a request that comes right after the start of this daemon wait for State.
-func (a *App) whenCurrent(h api.LocalHandler) api.LocalHandler {
-	return func(ctx context.Context, c api.Caller, body json.RawMessage, send func(any) error) (any, error) {
+func (a *App) whenCurrent(h rpc.LocalHandler) rpc.LocalHandler {
+	return func(ctx context.Context, c rpc.Caller, body json.RawMessage, send func(any) error) (any, error) {
 		a.requests.AwaitCurrent(ctx)
 		return h(ctx, c, body, send)
 	}
@@ -63,14 +63,14 @@ func (a *App) whenCurrent(h api.LocalHandler) api.LocalHandler {
 
 // opFinalize raises the cluster to this version's level. The leader checks that too, but an older
 // leader does not know the command. So this node checks first.
-func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
+func (a *App) opFinalize(ctx context.Context, c rpc.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
 	command := core.Finalize{Level: core.Level, Version: version.Version, By: fmt.Sprintf("%s on %s", c.Name(), a.file.Name)}
 	if facts := a.requests.SettledFacts(ctx); !facts.FromFollower {
 		if err := core.CheckMemberLevels(a.replica.State(), command, func() core.View { return facts.View }); err != nil {
-			return nil, &api.Error{Code: api.CodeRefused, Message: api.Refusal(err)}
+			return nil, &rpc.Error{Code: rpc.CodeRefused, Message: rpc.Refusal(err)}
 		}
 		if a.replica.State().Level >= command.Level {
-			return op.Finalized{Version: version.Version, Same: true}, nil
+			return api.Finalized{Version: version.Version, Same: true}, nil
 		}
 	}
 	var err error
@@ -80,16 +80,16 @@ func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _
 		command.Configure, err = requests.NewDefaults(state)
 	}
 	if err != nil {
-		return nil, api.Refuse("%v. Correct the document with `keepone config edit`, and finalize again", err)
+		return nil, rpc.Refuse("%v. Correct the document with `keepone config edit`, and finalize again", err)
 	}
-	done := op.Finalized{Version: version.Version}
+	done := api.Finalized{Version: version.Version}
 	if command.Configure != nil {
 		command.Configure.By = command.By
 		done.Changes = command.Configure.Changes
 	}
 	if command.Keys, err = a.members.MissingKeys(ctx); err != nil {
 		if a.replica.Leader() == "" {
-			return nil, &api.Error{Code: api.CodeNoQuorum, Message: api.ErrNoLeader.Error()}
+			return nil, &rpc.Error{Code: rpc.CodeNoQuorum, Message: rpc.ErrNoLeader.Error()}
 		}
 		return nil, err
 	}

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
@@ -24,7 +24,7 @@ import (
 // reaching are methods that would make the daemon connect to an address in the input, or to
 // Ceph or Pacemaker of this machine.
 var reaching = []string{
-	op.MethodConfigApply, pacemaker.MethodFence, op.MethodPower, op.MethodPowerOn, volume.MethodCreate, op.MethodDoctor, pacemaker.MethodPublish,
+	api.MethodConfigApply, pacemaker.MethodFence, api.MethodPower, api.MethodPowerOn, volume.MethodCreate, api.MethodDoctor, pacemaker.MethodPublish,
 	volume.MethodTakeSnapshot, volume.MethodListSnapshots, volume.MethodRollback, volume.MethodRehearse, volume.MethodUpgrade, volume.MethodDrillRestore,
 }
 

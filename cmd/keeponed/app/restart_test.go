@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -16,7 +16,7 @@ func TestRequestAfterRestart(t *testing.T) {
 	a := started(t, file)
 	var made web.TokenMade
 	add := func(name string) error {
-		return api.CallLocal(t.Context(), api.Socket(file.RunDir), web.MethodAddToken, web.AddToken{Name: name, Role: web.RoleView, For: time.Hour}, nil, &made)
+		return rpc.CallLocal(t.Context(), rpc.Socket(file.RunDir), web.MethodAddToken, web.AddToken{Name: name, Role: web.RoleView, For: time.Hour}, nil, &made)
 	}
 	if err := add("ann"); err != nil {
 		t.Fatal(err)
@@ -24,7 +24,7 @@ func TestRequestAfterRestart(t *testing.T) {
 	for what, ask := range map[string]func() error{
 		"add a token": func() error { return add("bob") },
 		"finalize": func() error {
-			return api.CallLocal(t.Context(), api.Socket(file.RunDir), op.MethodFinalize, struct{}{}, nil, &op.Finalized{})
+			return rpc.CallLocal(t.Context(), rpc.Socket(file.RunDir), api.MethodFinalize, struct{}{}, nil, &api.Finalized{})
 		},
 		"open the web page": func() error {
 			_, err := (&web.Server{Server: a.requests}).Web(t.Context(), web.Request{Token: made.Token, Method: web.MethodUser}, nil)

@@ -6,10 +6,10 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/metrics"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/status"
 )
@@ -20,9 +20,9 @@ func (a *App) newStatus() *status.Collector {
 	c := &status.Collector{
 		Self: a.file.Name, Links: a.file.Links, Replica: a.replica, Observer: a.observer, Agent: services{app: a},
 		Voters: a.voters, BMCProblems: a.checks.bmcs.Problems, ClockSynced: readiness.ClockSynced, Leaving: func() bool { return release.ShuttingDown(a.file.RunDir) },
-		Certificate: op.Validity{Node: certificate, CA: ca}, AddOwn: append(a.offers.Own, a.addOwnFacts, a.checks.outlook.AddOwn), AddFacts: a.offers.Manager.AddFacts,
+		Certificate: api.Validity{Node: certificate, CA: ca}, AddOwn: append(a.offers.Own, a.addOwnFacts, a.checks.outlook.AddOwn), AddFacts: a.offers.Manager.AddFacts,
 		Booting: func() []core.ServiceName { return a.agent.Booting() },
-		AskLeader: func(ctx context.Context, leader core.NodeName, facts *op.Facts) error {
+		AskLeader: func(ctx context.Context, leader core.NodeName, facts *api.Facts) error {
 			return a.peers.Call(ctx, leader, status.Method, struct{}{}, facts)
 		},
 	}
@@ -31,7 +31,7 @@ func (a *App) newStatus() *status.Collector {
 }
 
 // addOwnFacts adds what the agent and the readiness checks know.
-func (a *App) addOwnFacts(own *op.Own) {
+func (a *App) addOwnFacts(own *api.Own) {
 	a.checks.bmcs.AddFailing(own)
 	own.MissingImages = a.checks.storage.MissingImages(a.replica.State())
 	own.Runs = a.agent.RunStates()
@@ -44,12 +44,12 @@ func (a *App) startMetrics(ctx context.Context) error {
 	}
 	server, err := metrics.New(metrics.Options{
 		Address: a.file.Metrics, DataDir: a.file.DataDir, Features: features.Views, Log: a.log,
-		Status: func() op.Snapshot {
+		Status: func() api.Snapshot {
 			ctx, cancel := context.WithTimeout(context.Background(), status.Limit)
 			defer cancel()
 			facts := a.status.Best(ctx)
 			facts.Guarded = status.Guarded(ctx, a.file.RunDir)
-			return op.Snapshot{State: a.replica.State(), Facts: facts}
+			return api.Snapshot{State: a.replica.State(), Facts: facts}
 		},
 	})
 	if err != nil {

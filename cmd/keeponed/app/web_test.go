@@ -20,8 +20,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/web"
@@ -73,7 +73,7 @@ func newWebNode(t *testing.T, certificate, key string) *webNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	made, err := a.requests.Serve(t.Context(), requests.Caller{Name: "root", Access: api.AccessChange}, web.MethodAddToken, ask, nil)
+	made, err := a.requests.Serve(t.Context(), requests.Caller{Name: "root", Access: rpc.AccessChange}, web.MethodAddToken, ask, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,9 +3,9 @@ package diagnosis
 import (
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Alert declares a kind of problem that operators are notified of. The status, the web page, the metrics, the history and
@@ -15,7 +15,7 @@ type Alert struct {
 	Title string // of its notifications
 	// Check reports the findings, whose rank gives the severity. It returns false if it can't tell now whether there are
 	// others, so that a missing report does not count as a recovery.
-	Check func(op.Snapshot, Status, *Problems) (isComplete bool)
+	Check func(api.Snapshot, Status, *Problems) (isComplete bool)
 	// After is how long a finding, or its absence, must last until the leader adds an event. It is 0 if the feature adds
 	// the events itself, with Raised and Over.
 	After time.Duration

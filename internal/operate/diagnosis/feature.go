@@ -4,9 +4,9 @@ import (
 	"maps"
 	"reflect"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Feature is what one feature adds to a status, on the command line, on the web page and in the metrics.
@@ -15,20 +15,20 @@ type Feature struct {
 	// Fields and ServiceFields are the JSON members that Describe may set in Status.Extra and Service.Extra.
 	Fields, ServiceFields []Member
 	WhatIfFields          []Member // the JSON members that `keepone what-if` may set in WhatIf.Extra
-	Describe              func(op.Snapshot, *Status)
+	Describe              func(api.Snapshot, *Status)
 	// Excludes returns the nodes on which no service would start, each with the reason.
-	Excludes func(op.Snapshot) map[core.NodeName]string
-	Problems func(op.Snapshot, Status, *Problems) // those without a notification of their own
+	Excludes func(api.Snapshot) map[core.NodeName]string
+	Problems func(api.Snapshot, Status, *Problems) // those without a notification of their own
 	Alerts   []Alert
 	// Tolerance adds what else would not survive the loss of a machine, or is not known to.
-	Tolerance func(op.Snapshot, Status, *Tolerance)
+	Tolerance func(api.Snapshot, Status, *Tolerance)
 	// PrintService writes lines below the table of services, and Print a section after the nodes.
 	PrintService func(*terminal.Printer, Service)
 	Print        func(*terminal.Printer, Status)
 	Metrics      []Metric
 }
 
-// Member is an op.Field of any type.
+// Member is an api.Field of any type.
 type Member interface {
 	Member() (name string, of reflect.Type)
 }
@@ -38,7 +38,7 @@ type Metric struct {
 	Name    string // without "keepone_"
 	Help    string
 	Labels  []string
-	Collect func(op.Snapshot, Status, Gauge)
+	Collect func(api.Snapshot, Status, Gauge)
 }
 
 // Gauge records one value of a Metric.
@@ -53,7 +53,7 @@ func Number(fact bool) float64 {
 }
 
 // ExcludedNodes returns the nodes on which a feature would start no service, each with the reason.
-func ExcludedNodes(snapshot op.Snapshot, features []Feature) map[core.NodeName]string {
+func ExcludedNodes(snapshot api.Snapshot, features []Feature) map[core.NodeName]string {
 	all := map[core.NodeName]string{}
 	for _, f := range features {
 		if f.Excludes != nil {

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
@@ -53,7 +53,7 @@ type CutOffCheck struct {
 }
 
 // NewFenceCheck returns the FenceCheck for a daemon's response.
-func NewFenceCheck(c op.FenceCheck, features []Feature) FenceCheck {
+func NewFenceCheck(c api.FenceCheck, features []Feature) FenceCheck {
 	b := builder{state: c.Look.State, facts: c.Look.Facts}
 	b.facts.FromFollower = false // every node was queried, even without a leader
 	out := FenceCheck{Schema: Schema, Nodes: []FenceCheckNode{}, Hosts: []FenceCheckNode{}, Tolerance: NewStatus(c.Look, features).Tolerance}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Verdict is why keepone does not power off a silent machine, and does not cut it off from Ceph.
@@ -87,7 +87,7 @@ func fencesForVMs(s *core.State, machine core.NodeName) bool {
 }
 
 // IfSilent returns the wait that a machine would get if its heartbeats stopped now, or nil if none applies.
-func IfSilent(snapshot op.Snapshot, machine core.NodeName) *Verdict {
+func IfSilent(snapshot api.Snapshot, machine core.NodeName) *Verdict {
 	s := &snapshot.State
 	forecast := snapshot.Facts.Forecast
 	delaysPacemaker := forecast != nil && forecast.SparesVMs && s.Spec.Node(machine) != nil
@@ -105,7 +105,7 @@ func IfSilent(snapshot op.Snapshot, machine core.NodeName) *Verdict {
 
 // WithVerdict adds to the finding about a silent machine why keepone leaves the machine alone, until when, and how to skip
 // the wait. v may be nil.
-func (f Finding) WithVerdict(snapshot op.Snapshot, v *Verdict) Finding {
+func (f Finding) WithVerdict(snapshot api.Snapshot, v *Verdict) Finding {
 	switch {
 	case v == nil:
 	case v.Wait == 0:

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // nodeProblems adds everything that is wrong with a node.
@@ -109,7 +109,7 @@ func (b builder) silentNode(node Node) Finding {
 			f.Steps = append(f.Steps, b.powerOffStep(name))
 		}
 	}
-	return f.WithVerdict(op.Snapshot{State: b.state, Facts: b.facts}, node.Spared)
+	return f.WithVerdict(api.Snapshot{State: b.state, Facts: b.facts}, node.Spared)
 }
 
 // powerOffStep returns how an operator powers off a node that hangs.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -23,14 +23,14 @@ func TestProbeProblems(t *testing.T) {
 	for name, row := range map[string]struct {
 		probe      core.FailedProbe
 		of         core.NodeName
-		change     func(snapshot *op.Snapshot)
+		change     func(snapshot *api.Snapshot)
 		text, next string // text: empty if there is no problem
 	}{
 		"dead":                {probe: refused, of: "a", text: dead, next: "wait: if this persists, keepone restarts the service"},
 		"of another node":     {probe: refused, of: "b"},
-		"not running":         {probe: refused, of: "a", change: func(l *op.Snapshot) { l.State.Services["front"].Grant.Phase = core.PhaseStarting }},
-		"during maintenance":  {probe: refused, of: "a", change: func(l *op.Snapshot) { l.State.Maintenance.On = true }, text: dead, next: "In maintenance mode keepone restarts nothing"},
-		"under Pacemaker":     {probe: refused, of: "a", change: func(l *op.Snapshot) { l.State.Spec.Manager = core.ManagerPacemaker }, text: dead, next: "Pacemaker's monitor"},
+		"not running":         {probe: refused, of: "a", change: func(l *api.Snapshot) { l.State.Services["front"].Grant.Phase = core.PhaseStarting }},
+		"during maintenance":  {probe: refused, of: "a", change: func(l *api.Snapshot) { l.State.Maintenance.On = true }, text: dead, next: "In maintenance mode keepone restarts nothing"},
+		"under Pacemaker":     {probe: refused, of: "a", change: func(l *api.Snapshot) { l.State.Spec.Manager = core.ManagerPacemaker }, text: dead, next: "Pacemaker's monitor"},
 		"it only warns":       {probe: with(func(p *core.FailedProbe) { p.WarnOnly = true }), of: "a", text: dead, next: "not restarted for this probe"},
 		"its unit is started": {probe: with(func(p *core.FailedProbe) { p.WaitsForUnit = "opennebula.service" }), of: "a", text: dead, next: "stopping or starting opennebula.service"},
 		"a refused login":     {probe: with(func(p *core.FailedProbe) { p.Cause = core.ProbeLogin }), of: "a", text: "can't log in: connection refused", next: "keepone service shell front"},
@@ -40,7 +40,7 @@ func TestProbeProblems(t *testing.T) {
 			if row.change != nil {
 				row.change(&snapshot)
 			}
-			snapshot.Facts.Failing = op.FailedProbes{row.of: {"front": {row.probe}}}
+			snapshot.Facts.Failing = api.FailedProbes{row.of: {"front": {row.probe}}}
 			b := builder{state: snapshot.State, facts: snapshot.Facts, clock: NewWallClock(snapshot.State.History)}
 			var found Problems
 			b.probeProblems(b.service(snapshot.State.Services["front"]), &found)

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // StartUnits is the command that starts keepone on a node.
@@ -299,7 +299,7 @@ func (b builder) noCandidateProblem(svc Service) Finding {
 
 // afterBlocked returns what to do about a service that no node can start.
 func (b builder) afterBlocked(svc Service) []string {
-	missesImage := func(own op.Own) bool { return slices.Contains(own.MissingImages, core.ServiceName(svc.Name)) }
+	missesImage := func(own api.Own) bool { return slices.Contains(own.MissingImages, core.ServiceName(svc.Name)) }
 	if b.anyNodeReports(missesImage) {
 		return []string{
 			"create the front-end with `keepone volume create " + svc.Name + " --size 40G`, or move a running one into the cluster with `keepone adopt`",
@@ -310,7 +310,7 @@ func (b builder) afterBlocked(svc Service) []string {
 }
 
 // anyNodeReports reports whether any node's report about itself matches.
-func (b builder) anyNodeReports(matches func(op.Own) bool) bool {
+func (b builder) anyNodeReports(matches func(api.Own) bool) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(b.facts.Own)), matches)
 }
 

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Schema is the version of all JSON output. Within a version, fields are only added.
@@ -33,7 +33,7 @@ type Status struct {
 	Tolerance  Tolerance   `json:"tolerance"` // whether the cluster can lose any one machine now
 	Problems   []Problem   `json:"problems"`  // the worst first
 	Cards      []Card      `json:"cards"`     // the same problems grouped by cause, as people see them. The worst first
-	Extra      op.Extra    `json:"-"`         // see Feature
+	Extra      api.Extra   `json:"-"`         // see Feature
 
 	Features []Feature `json:"-"` // that have contributed
 }
@@ -130,7 +130,7 @@ type Service struct {
 	Booting bool `json:"booting,omitempty"`
 	// its most recent start. Missing if the service does not run, or if the history does not reach back that far
 	LastStart *LastStart `json:"lastStart,omitempty"`
-	Extra     op.Extra   `json:"-"` // see Feature
+	Extra     api.Extra  `json:"-"` // see Feature
 
 	Subject      string `json:"-"` // its name in a sentence
 	DownSince    string `json:"-"` // when it last responded, if it should run and does not
@@ -208,7 +208,7 @@ type Problem struct {
 }
 
 // NewStatus returns the status for a daemon's response.
-func NewStatus(snapshot op.Snapshot, features []Feature) Status {
+func NewStatus(snapshot api.Snapshot, features []Feature) Status {
 	b := builder{state: snapshot.State, facts: snapshot.Facts, clock: NewWallClock(snapshot.State.History)}
 	s := Status{
 		Schema: Schema, Cluster: b.state.Spec.Cluster, Quorum: b.facts.Quorum, Leader: string(b.facts.Leader),
@@ -255,11 +255,11 @@ func NewStatus(snapshot op.Snapshot, features []Feature) Status {
 
 type builder struct {
 	state core.State
-	facts op.Facts
+	facts api.Facts
 	clock WallClock
 }
 
-func (b builder) snapshot() op.Snapshot { return op.Snapshot{State: b.state, Facts: b.facts} }
+func (b builder) snapshot() api.Snapshot { return api.Snapshot{State: b.state, Facts: b.facts} }
 
 func (b builder) seenBy() core.NodeName {
 	if b.facts.View.Self != "" {

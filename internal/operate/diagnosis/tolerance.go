@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
@@ -117,7 +117,7 @@ func (b builder) lacksOnlyVotes() bool {
 }
 
 // cephOutlook returns the newest outlook that any node reports, or why there is no current one.
-func (b builder) cephOutlook() (newest op.CephOutlook, unknown string) {
+func (b builder) cephOutlook() (newest api.CephOutlook, unknown string) {
 	if !b.state.Spec.UsesCeph() {
 		return newest, ""
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
@@ -24,7 +24,7 @@ const (
 var toleranceAlert = Alert{Kind: KindTolerance, Title: "The next failure would cause an outage", After: 10 * time.Minute, Check: checkTolerance}
 
 // checkTolerance reports no gap during planned work or while a machine is lost, because those have their own notifications.
-func checkTolerance(_ op.Snapshot, s Status, list *Problems) bool {
+func checkTolerance(_ api.Snapshot, s Status, list *Problems) bool {
 	isAway := func(n Node) bool {
 		return n.Standby || n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
 	}

@@ -7,8 +7,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -24,10 +24,10 @@ func (m *Members) Introduce(_ context.Context, req pki.JoinRequest, secretHash s
 	token := state.Tokens[req.TokenID]
 	state.Now = max(state.Now, m.replica.Load().Now())
 	if err := state.CheckInvitation(req.TokenID, secretHash); err != nil {
-		return nil, api.Refuse("%s", api.Refusal(err))
+		return nil, rpc.Refuse("%s", rpc.Refusal(err))
 	}
 	if req.Level < state.Level {
-		return nil, api.Refuse("the keepone of the new node is older than the cluster's: install the version of the other nodes there")
+		return nil, rpc.Refuse("the keepone of the new node is older than the cluster's: install the version of the other nodes there")
 	}
 	return &pki.Introduction{
 		Name: token.Node, Spec: withoutSecrets(state.Spec), Members: state.NodeNames(),
@@ -60,7 +60,7 @@ func withoutSecrets(spec core.Spec) core.Spec {
 func (m *Members) commitInvited(ctx context.Context, join core.Join, req pki.JoinRequest) error {
 	node := *req.Node
 	if node.Name != req.Name {
-		return api.Refuse("the new node is %s, and its section has the name %s", req.Name, node.Name)
+		return rpc.Refuse("the new node is %s, and its section has the name %s", req.Name, node.Name)
 	}
 	join, err := m.describe(join, node)
 	if err != nil { // before its BMC gets a request
@@ -94,7 +94,7 @@ func (m *Members) describe(join core.Join, node core.NodeSpec) (core.Join, error
 	join.Configure = &configure
 	r := m.replica.Load()
 	if _, err := core.Apply(r.State(), core.Entry{At: r.Now(), Command: join}); err != nil {
-		return join, api.Refuse("%s", api.Refusal(err))
+		return join, rpc.Refuse("%s", rpc.Refusal(err))
 	}
 	return join, nil
 }
@@ -105,7 +105,7 @@ func (m *Members) checkedBMC(ctx context.Context, node core.NodeSpec, machine st
 	defer cancel()
 	bmc, err := m.cfg.CheckBMC(ctx, node, machine)
 	if err != nil {
-		return nil, api.Refuse("%s can't use the BMC of %s (%s): %v", m.cfg.Self, node.Name, node.BMC.Address, err)
+		return nil, rpc.Refuse("%s can't use the BMC of %s (%s): %v", m.cfg.Self, node.Name, node.BMC.Address, err)
 	}
 	return &bmc, nil
 }

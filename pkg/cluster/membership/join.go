@@ -8,8 +8,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -52,7 +52,7 @@ func (m *Members) Greet(ctx context.Context, req pki.JoinRequest) (hash string, 
 		if err == nil {
 			return token.Hash, state.Spec.Node(req.Name).Links, nil
 		}
-		refusal := api.Refuse("%s", api.Refusal(err))
+		refusal := rpc.Refuse("%s", rpc.Refusal(err))
 		if known {
 			return "", nil, refusal
 		}
@@ -83,7 +83,7 @@ func awaitOffline(ctx context.Context, watch func() (core.State, <-chan struct{}
 }
 
 func (m *Members) noState() error {
-	return api.Refuse("%s has no data of its cluster yet: ask another member, or try again in a moment", m.cfg.Self)
+	return rpc.Refuse("%s has no data of its cluster yet: ask another member, or try again in a moment", m.cfg.Self)
 }
 
 // Redeem commits in one step that the token of a new node is used up and that the node is a member.
@@ -127,8 +127,8 @@ func (m *Members) welcome(ctx context.Context, req pki.JoinRequest) (pki.Welcome
 			return pki.Welcome{}, nil
 		}
 		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
-			return pki.Welcome{}, &api.Error{
-				Code:    api.CodeUnknown,
+			return pki.Welcome{}, &rpc.Error{
+				Code:    rpc.CodeUnknown,
 				Message: "the node is a member now, but this member did not learn that in time: create a new token and try again",
 			}
 		}
@@ -142,6 +142,6 @@ func sameLinks(state core.State, req pki.JoinRequest) error {
 	if spec == nil || len(req.Links) == 0 || slices.Equal(spec.Links, req.Links) { // older versions send no links
 		return nil
 	}
-	return api.Refuse("the cluster document has the links %s for %s, and the node itself uses %s: correct the one that is wrong",
+	return rpc.Refuse("the cluster document has the links %s for %s, and the node itself uses %s: correct the one that is wrong",
 		phrase.List(spec.Links), req.Name, phrase.List(req.Links))
 }

@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -154,7 +154,7 @@ func (m *Members) MissingKeys(ctx context.Context) (map[core.NodeName][]byte, er
 		}
 		key, err := m.askKey(ctx, node)
 		if err != nil {
-			return nil, api.Refuse("%s did not send the key of its certificate, try again: %v", name, err)
+			return nil, rpc.Refuse("%s did not send the key of its certificate, try again: %v", name, err)
 		}
 		keys[name] = key
 	}

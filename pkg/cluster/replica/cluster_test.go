@@ -16,9 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
-	"github.com/keepone-ha/keepone/pkg/cluster/api/pipenet"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc/rpctest"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -27,7 +27,7 @@ const election = 400 * time.Millisecond
 // cluster is a few complete nodes on a simulated network, in virtual time.
 type cluster struct {
 	t     *testing.T
-	net   *pipenet.Net
+	net   *rpctest.Net
 	ids   map[core.NodeName]*pki.Identity
 	nodes map[core.NodeName]*member
 	begin time.Time
@@ -45,8 +45,8 @@ type member struct {
 	*Replica
 	id    *pki.Identity
 	addr  netip.AddrPort
-	mux   *api.Mux
-	node  *api.Node
+	mux   *rpc.Mux
+	node  *rpc.Node
 	dir   string
 	check func(core.NodeName, core.Command) error
 }
@@ -58,7 +58,7 @@ func run(t *testing.T, n int, f func(*testing.T, *cluster)) {
 	t.Helper()
 	ids := identities(t, n)
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, net: pipenet.New(), nodes: map[core.NodeName]*member{}, ids: ids, begin: time.Now()}
+		c := &cluster{t: t, net: rpctest.New(), nodes: map[core.NodeName]*member{}, ids: ids, begin: time.Now()}
 		defer func() {
 			// Raft never answers a barrier that is applied at the moment of its shutdown. A new leader has just sent one.
 			time.Sleep(time.Second)
@@ -146,7 +146,7 @@ func (c *cluster) start(name core.NodeName, dir string, disk opener) *member {
 func (c *cluster) tryStart(name core.NodeName, dir string, disk opener) (*member, error) {
 	m := &member{id: c.ids[name], addr: addrOf(name), dir: dir}
 	log := slog.New(slog.DiscardHandler)
-	dialer := api.NewDialer(m.id, func(to core.NodeName) []netip.AddrPort { return []netip.AddrPort{addrOf(to)} }, nil,
+	dialer := rpc.NewDialer(m.id, func(to core.NodeName) []netip.AddrPort { return []netip.AddrPort{addrOf(to)} }, nil,
 		func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 			conn, err := c.net.Dial(ctx, m.addr.Addr(), to)
 			if err != nil {
@@ -154,10 +154,10 @@ func (c *cluster) tryStart(name core.NodeName, dir string, disk opener) (*member
 			}
 			return quickClose{conn}, nil
 		})
-	m.mux = api.NewMux(m.id, nil, log)
-	m.node = api.NewNode(name, m.mux, dialer, log)
+	m.mux = rpc.NewMux(m.id, nil, log)
+	m.node = rpc.NewNode(name, m.mux, dialer, log)
 	opts := Options{
-		Self: name, Incarnation: m.id.Incarnation, DataDir: dir, Stream: api.NewStream(name, m.mux, dialer),
+		Self: name, Incarnation: m.id.Incarnation, DataDir: dir, Stream: rpc.NewStream(name, m.mux, dialer),
 		Caller: m.node, ElectionTimeout: election, Logger: log, OnApply: c.applied,
 		Authorize: func(by core.NodeName, cmd core.Command) error {
 			if m.check != nil {
@@ -267,7 +267,7 @@ func (l loseAnswers) Call(ctx context.Context, node core.NodeName, method string
 	if err := l.Caller.Call(ctx, node, method, req, &gone); err != nil {
 		return err
 	}
-	return &api.Error{Code: api.CodeUnknown, Message: "lost"}
+	return &rpc.Error{Code: rpc.CodeUnknown, Message: "lost"}
 }
 
 // faultyDisk keeps everything in memory. The write with the number failAt fails, and all later

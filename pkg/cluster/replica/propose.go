@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -47,14 +47,14 @@ func (r *Replica) Propose(ctx context.Context, c core.Command) (core.Outcome, er
 	pause := firstRetryDelay
 	for {
 		outcome, _, err := r.proposeOnce(ctx, c)
-		if !errors.Is(err, ErrNotLeader) && !errors.Is(err, api.ErrNoLeader) {
+		if !errors.Is(err, ErrNotLeader) && !errors.Is(err, rpc.ErrNoLeader) {
 			return outcome, err
 		}
 		select {
 		case <-time.After(pause):
 			pause = min(2*pause, maxRetryDelay)
 		case <-ctx.Done():
-			return core.Refused, fmt.Errorf("propose %s: %w", c.Kind(), api.ErrNoLeader)
+			return core.Refused, fmt.Errorf("propose %s: %w", c.Kind(), rpc.ErrNoLeader)
 		case <-r.failed:
 			return core.Refused, fmt.Errorf("propose %s: %w", c.Kind(), ErrStopped)
 		case <-r.stopping:
@@ -67,11 +67,11 @@ func (r *Replica) Propose(ctx context.Context, c core.Command) (core.Outcome, er
 // command certainly had no effect and may be retried.
 func (r *Replica) proposeOnce(ctx context.Context, c core.Command) (core.Outcome, uint64, error) {
 	if err := ctx.Err(); err != nil {
-		return core.Refused, 0, fmt.Errorf("propose %s: %w: %w", c.Kind(), api.ErrNoLeader, err)
+		return core.Refused, 0, fmt.Errorf("propose %s: %w: %w", c.Kind(), rpc.ErrNoLeader, err)
 	}
 	switch leader := r.Leader(); leader {
 	case "":
-		return core.Refused, 0, api.ErrNoLeader
+		return core.Refused, 0, rpc.ErrNoLeader
 	case r.opts.Self:
 		return r.commit(ctx, r.opts.Self, c)
 	default:

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -22,7 +22,7 @@ func TestNoQuorumRefusesInTime(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if outcome, err := f.Propose(ctx, mark(1)); outcome != core.Refused || !errors.Is(err, api.ErrNoLeader) {
+		if outcome, err := f.Propose(ctx, mark(1)); outcome != core.Refused || !errors.Is(err, rpc.ErrNoLeader) {
 			t.Errorf("%v, %v", outcome, err)
 		}
 	})

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -22,7 +22,7 @@ func TestRefusalIsTypedOnEveryMember(t *testing.T) {
 				if !errors.Is(err, ErrRefused) || errors.Is(err, core.ErrStale) != wantStale {
 					t.Errorf("%s on %s: got %v, want a refusal with stale = %t", command.Kind(), m.opts.Self, err, wantStale)
 				}
-				if got, want := api.Refusal(err), errors.Unwrap(direct).Error(); got != want {
+				if got, want := rpc.Refusal(err), errors.Unwrap(direct).Error(); got != want {
 					t.Errorf("%s on %s: the reason is %q, want %q", command.Kind(), m.opts.Self, got, want)
 				}
 			}
@@ -126,7 +126,7 @@ func checkRefusal(t *testing.T, body string, wantCause error, wantReason string)
 			t.Errorf("errors.Is(err, %q) = %t, want %t", cause, got, want)
 		}
 	}
-	if got := api.Refusal(err); got != wantReason {
+	if got := rpc.Refusal(err); got != wantReason {
 		t.Errorf("the reason is %q, want %q", got, wantReason)
 	}
 }

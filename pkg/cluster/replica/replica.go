@@ -37,7 +37,7 @@ var (
 	ErrStopped      = errors.New("the replica was stopped")
 )
 
-// Stream provides Raft's connections, see api.Stream.
+// Stream provides Raft's connections, see rpc.Stream.
 type Stream interface {
 	// Accept also returns the member that has connected. The sender must use that name.
 	Accept() (net.Conn, core.NodeName, error)
@@ -45,7 +45,7 @@ type Stream interface {
 	Dial(ctx context.Context, node core.NodeName) (net.Conn, error)
 }
 
-// Caller sends requests to other nodes, see api.Node. If an error has a method NotSent() bool that
+// Caller sends requests to other nodes, see rpc.Node. If an error has a method NotSent() bool that
 // returns true, the request had no effect. After any other error it may have had one.
 type Caller interface {
 	Call(ctx context.Context, node core.NodeName, method string, req, resp any) error

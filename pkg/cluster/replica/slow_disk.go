@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -122,8 +122,8 @@ func (r *Replica) othersCanElectWithin(ctx context.Context, limit time.Duration)
 func (r *Replica) writesWithin(ctx context.Context, member core.NodeName, limit time.Duration) bool {
 	var probe diskProbe
 	err := r.opts.Caller.Call(ctx, member, MethodProbeDisk, struct{}{}, &probe)
-	var refusal *api.Error
-	if errors.As(err, &refusal) && refusal.Code == api.CodeRefused {
+	var refusal *rpc.Error
+	if errors.As(err, &refusal) && refusal.Code == rpc.CodeRefused {
 		return true
 	}
 	return err == nil && probe.Written && probe.Took <= limit

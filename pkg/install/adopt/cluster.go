@@ -8,12 +8,12 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/program"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -31,7 +31,7 @@ func (k localCluster) Mount(ctx context.Context, adoption string, size uint64, u
 	go func() {
 		ended <- k.c.Daemon.Call(ctx, volume.MethodCreate, volume.CreateRequest{Service: k.service, Size: size, Adoption: adoption}, func(line json.RawMessage) {
 			var m volume.Mounted
-			var p op.Progress
+			var p api.Progress
 			if json.Unmarshal(line, &m) == nil && m.Mount != "" {
 				mounted <- m.Mount
 			} else if json.Unmarshal(line, &p) == nil && p.Text != "" {
@@ -64,7 +64,7 @@ func (k localCluster) Mount(ctx context.Context, adoption string, size uint64, u
 // Mark implements Cluster.
 func (k localCluster) Mark(ctx context.Context, adoption string, complete bool) error {
 	err := k.c.CallAndFollow(ctx, volume.MethodCreate, volume.CreateRequest{Service: k.service, Adoption: adoption, Undone: !complete}, nil)
-	var remote *api.Error
+	var remote *rpc.Error
 	if errors.As(err, &remote) && !remote.NotSent() { // keeponed began the job, so no node held the volume
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
@@ -81,9 +81,9 @@ func (k localCluster) Start(ctx context.Context) error {
 func (k localCluster) Stop(ctx context.Context) error { return k.request(ctx, core.RequestStop) }
 
 func (k localCluster) request(ctx context.Context, kind core.RequestKind) error {
-	answer, err := k.c.SendRequest(ctx, op.Request{Kind: kind, Service: k.service})
+	answer, err := k.c.SendRequest(ctx, api.Request{Kind: kind, Service: k.service})
 	if err == nil && answer.State == core.RequestOpen {
-		err = fmt.Errorf("the request to %s service %s is %w", kind, k.service, op.ErrInProgress)
+		err = fmt.Errorf("the request to %s service %s is %w", kind, k.service, api.ErrInProgress)
 	}
 	return err
 }

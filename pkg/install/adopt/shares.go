@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -190,7 +190,7 @@ func (f Front) servesItself(m Mount) bool {
 
 // unusableShares returns a refusal for each share of the service that a running node can't use. After the switch,
 // the front-end could not start there.
-func unusableShares(snapshot op.Snapshot, service core.ServiceSpec) []string {
+func unusableShares(snapshot api.Snapshot, service core.ServiceSpec) []string {
 	var p Plan
 	for _, share := range service.Shares {
 		for _, node := range snapshot.State.NodeNames() {

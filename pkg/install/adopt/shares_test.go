@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -72,16 +72,16 @@ func TestDatabaseOnShareIsRefused(t *testing.T) {
 
 func TestUnusableShares(t *testing.T) {
 	service := core.ServiceSpec{Name: "one", Shares: []core.ShareSpec{imagesShare}}
-	var s op.Snapshot
+	var s api.Snapshot
 	s.State.Spec.Services = []core.ServiceSpec{service}
 	s.State.Nodes = map[core.NodeName]core.Node{}
 	s.Facts.View.Nodes = map[core.NodeName]core.NodeView{}
-	s.Facts.Own = map[core.NodeName]op.Own{}
+	s.Facts.Own = map[core.NodeName]api.Own{}
 	add := func(name core.NodeName, state core.NodeState, checked volume.ShareState) {
 		s.State.Spec.Nodes = append(s.State.Spec.Nodes, core.NodeSpec{Name: name, Witness: name == "witness"})
 		s.State.Nodes[name] = core.Node{Name: name, State: state}
 		s.Facts.View.Nodes[name] = core.NodeView{Report: &core.Report{}}
-		var own op.Own
+		var own api.Own
 		volume.OwnShares.Set(&own.Extra, map[core.ServiceName][]volume.ShareState{"one": {checked}})
 		s.Facts.Own[name] = own
 	}

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
@@ -50,8 +50,8 @@ func Print(ctx context.Context, c *console.Console, o Options) error {
 		c.Printf("%s", script.Text())
 		return nil
 	}
-	var found op.Ceph
-	if err := c.Query(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
+	var found api.Ceph
+	if err := c.Query(ctx, api.MethodCeph, struct{}{}, &found); err != nil {
 		return err
 	}
 	switch {
@@ -78,8 +78,8 @@ func Check(ctx context.Context, c *console.Console) error {
 	if err != nil {
 		return err
 	}
-	var found op.Ceph
-	if err := c.Query(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
+	var found api.Ceph
+	if err := c.Query(ctx, api.MethodCeph, struct{}{}, &found); err != nil {
 		return err
 	}
 	if found.Problem != "" {

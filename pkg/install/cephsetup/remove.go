@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
@@ -45,8 +45,8 @@ func PrintRemoval(ctx context.Context, c *console.Console, state *core.State, is
 			r.images = append(r.images, service.Volume.Name())
 		}
 	}
-	var found op.Ceph
-	if err := c.Query(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
+	var found api.Ceph
+	if err := c.Query(ctx, api.MethodCeph, struct{}{}, &found); err != nil {
 		return err
 	}
 	if found.Problem != "" {

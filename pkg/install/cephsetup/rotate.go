@@ -12,7 +12,7 @@ import (
 type RotateOptions = rotation.Options
 
 // RotateKey starts a rotation of keepone's Ceph key, or continues the one in progress. It returns
-// op.ErrInProgress if the operator must act before the rotation can finish.
+// api.ErrInProgress if the operator must act before the rotation can finish.
 func RotateKey(ctx context.Context, c *console.Console, o RotateOptions) error {
 	return rotation.Run(ctx, c, o)
 }

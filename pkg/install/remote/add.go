@@ -13,11 +13,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/driver/debian"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -118,8 +118,8 @@ func (a *adder) tryAdd(ctx context.Context, node sshNode) (connected bool, err e
 		}
 	}
 	if a.invitation == "" {
-		var made op.TokenMade
-		if err := a.c.CallAndFollow(ctx, op.MethodToken, op.Token{For: dialogTimeout}, &made); err != nil {
+		var made api.TokenMade
+		if err := a.c.CallAndFollow(ctx, api.MethodToken, api.Token{For: dialogTimeout}, &made); err != nil {
 			return true, err
 		}
 		a.invitation = made.Invitation

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -20,7 +20,7 @@ type server struct {
 }
 
 func (s server) handle() {
-	requests.Handle(s.Server, notify.MethodTest, api.AccessChange, s.notifyTest)
+	requests.Handle(s.Server, notify.MethodTest, rpc.AccessChange, s.notifyTest)
 	s.DocumentChecks = append(s.DocumentChecks, s.checkTargets)
 }
 
@@ -46,7 +46,7 @@ func (s server) notifyTest(ctx context.Context, _ requests.Caller, ask notify.Te
 		}
 	}
 	if len(targets) == 0 && ask.Target != "" {
-		return tested, api.Refuse("the cluster document has no [[notify]] %q: `keepone notify list` shows them", ask.Target)
+		return tested, rpc.Refuse("the cluster document has no [[notify]] %q: `keepone notify list` shows them", ask.Target)
 	}
 	var running sync.WaitGroup
 	free := make(chan struct{}, maxTests)

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -44,7 +44,7 @@ func TestNotifyTest(t *testing.T) {
 	if err != nil || len(got.Targets) != 1 || got.Targets[0].Name != "phone" {
 		t.Errorf("%+v %v", got, err)
 	}
-	if _, err := s.notifyTest(t.Context(), requests.Caller{}, notify.TestRequest{Target: "pager"}, nil); !api.IsRefused(err) {
+	if _, err := s.notifyTest(t.Context(), requests.Caller{}, notify.TestRequest{Target: "pager"}, nil); !rpc.IsRefused(err) {
 		t.Errorf("an unknown target: %v", err)
 	}
 }
@@ -59,18 +59,18 @@ func TestWrongTargetIsRefused(t *testing.T) {
 	s.handle()
 	ask := func(method, url string) error {
 		text := strings.NewReplacer(`"…"`, `"geheim"`, `"garage"`, `"attic"`).Replace(string(example)) + "\n[[notify]]\nname = \"phone\"\nurl = \"" + url + "\"\n"
-		body, err := json.Marshal(op.Config{Text: text, File: "c.toml"})
+		body, err := json.Marshal(api.Config{Text: text, File: "c.toml"})
 		if err == nil {
-			_, err = s.Serve(t.Context(), requests.Caller{Access: api.AccessChange}, method, body, nil)
+			_, err = s.Serve(t.Context(), requests.Caller{Access: rpc.AccessChange}, method, body, nil)
 		}
 		return err
 	}
 	for _, url := range []string{"ntfy://example.org/topic", "sealed:abc"} {
-		if err := ask(op.MethodConfigCheck, url); err != nil {
+		if err := ask(api.MethodConfigCheck, url); err != nil {
 			t.Errorf("%s: %v", url, err)
 		}
 	}
-	for _, method := range []string{op.MethodConfigCheck, op.MethodConfigApply} {
+	for _, method := range []string{api.MethodConfigCheck, api.MethodConfigApply} {
 		if err := ask(method, "telgram://secret"); err == nil || err.Error() != "c.toml: the url of [[notify]] phone: it can't be read" {
 			t.Errorf("%s: %v", method, err)
 		}

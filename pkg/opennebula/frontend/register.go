@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
@@ -17,7 +18,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Register adds this feature to a daemon.
@@ -29,7 +29,7 @@ func Register(d *feature.Daemon) {
 	j.power.Register(d)
 	d.WhenCurrent(j.keepReconciled)
 	watchDatabases(d)
-	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnRepairs.Set(&own.Extra, j.repairs.RepairsLeft()) })
+	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnRepairs.Set(&own.Extra, j.repairs.RepairsLeft()) })
 	d.CephAddresses = opennebula.CephAddressesOf
 	d.ProofsInUse = opennebula.ProofsInUse
 }

@@ -13,13 +13,13 @@ import (
 	"context"
 	"sync"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/setup"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -94,7 +94,7 @@ func (s *Server) Broken(before, after []string) string { return s.jobs().setup.B
 
 // FenceHost fences the node or host that the front-end of a service knows as host. It returns when the whole machine is
 // proven off, or with the reason why it is not. Only the holder of the service may call it.
-func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
+func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (api.Answer, error) {
 	return s.jobs().fencer.FenceHost(ctx, service, host, say)
 }
 
@@ -129,6 +129,6 @@ func (s *Server) RepairsLeft() map[core.ServiceName]opennebula.RepairsLeft {
 func (s *Server) KeepRestarting(ctx context.Context) { s.jobs().power.KeepRestarting(ctx) }
 
 // ReadProtection takes one reading of a front-end on this node, for a given state of Ceph.
-func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, found op.Ceph) (opennebula.ProtectionReport, error) {
+func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, found api.Ceph) (opennebula.ProtectionReport, error) {
 	return s.jobs().power.ReadProtection(ctx, service, found)
 }

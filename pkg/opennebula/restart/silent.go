@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -268,7 +268,7 @@ func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
 		try.mu.Lock()
 		defer try.mu.Unlock()
 		try.pause = min(max(2*try.pause, firstFencePause), lastFencePause)
-		if api.IsRefused(err) { // the machine seems well, which can change at any time, and a refusal commits nothing
+		if rpc.IsRefused(err) { // the machine seems well, which can change at any time, and a refusal commits nothing
 			try.pause = firstFencePause
 		}
 		try.open, try.failure = false, ""

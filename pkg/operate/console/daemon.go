@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Daemon is keeponed on this node.
@@ -27,9 +27,9 @@ type localDaemon struct{ c *Console }
 
 func (s localDaemon) Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), response any) error {
 	node, _ := s.c.NodeSettingsOrDefaults() // a running keeponed responds even if its node file has since been damaged
-	ctx = api.WithSudoUser(ctx, os.Getenv("SUDO_USER"))
-	err := api.CallLocal(ctx, api.Socket(node.RunDir), method, request, onLine, response)
-	if errors.Is(err, api.ErrNoDaemon) && InNoCluster(node) {
+	ctx = rpc.WithSudoUser(ctx, os.Getenv("SUDO_USER"))
+	err := rpc.CallLocal(ctx, rpc.Socket(node.RunDir), method, request, onLine, response)
+	if errors.Is(err, rpc.ErrNoDaemon) && InNoCluster(node) {
 		return noClusterError{}
 	}
 	return err
@@ -42,7 +42,7 @@ func (noClusterError) Error() string {
 	return "this node is not in a cluster: `keepone init` creates one, `keepone join` joins one"
 }
 
-func (noClusterError) Is(target error) bool { return target == api.ErrNoDaemon }
+func (noClusterError) Is(target error) bool { return target == rpc.ErrNoDaemon }
 
 // Query makes a call that only reads.
 func (c *Console) Query(ctx context.Context, method string, request, response any) error {
@@ -53,9 +53,9 @@ func (c *Console) Query(ctx context.Context, method string, request, response an
 }
 
 // Snapshot returns the state of the cluster, and what the leader or this node knows beyond it.
-func (c *Console) Snapshot(ctx context.Context) (op.Snapshot, error) {
-	var snapshot op.Snapshot
-	err := c.Query(ctx, op.MethodSnapshot, struct{}{}, &snapshot)
+func (c *Console) Snapshot(ctx context.Context) (api.Snapshot, error) {
+	var snapshot api.Snapshot
+	err := c.Query(ctx, api.MethodSnapshot, struct{}{}, &snapshot)
 	return snapshot, err
 }
 
@@ -67,7 +67,7 @@ func (c *Console) QueryAllNodes(ctx context.Context, method string, response any
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return c.Daemon.Call(ctx, method, struct{}{}, func(line json.RawMessage) {
-		var p op.Progress
+		var p api.Progress
 		if json.Unmarshal(line, &p) == nil && c.errWidth > 0 {
 			fmt.Fprintf(c.Err, "%7.2f s  %s\n", p.After.Seconds(), p.Text)
 		}
@@ -80,7 +80,7 @@ func (c *Console) CallAndFollow(ctx context.Context, method string, request, res
 	var id uint64
 	var begun bool
 	err := c.Daemon.Call(ctx, method, request, func(line json.RawMessage) {
-		var p op.Progress
+		var p api.Progress
 		if json.Unmarshal(line, &p) != nil {
 			return
 		}
@@ -91,8 +91,8 @@ func (c *Console) CallAndFollow(ctx context.Context, method string, request, res
 	if err != nil && ctx.Err() != nil {
 		return interrupted(begun, id)
 	}
-	var remote *api.Error
-	if errors.As(err, &remote) && remote.Code == api.CodeRefused && !begun {
+	var remote *rpc.Error
+	if errors.As(err, &remote) && remote.Code == rpc.CodeRefused && !begun {
 		return fmt.Errorf("%w: %s", ErrRefused, remote.Message)
 	}
 	return err
@@ -104,9 +104,9 @@ func interrupted(begun bool, id uint64) error {
 	case !begun:
 		return fmt.Errorf("%w: the command was interrupted before the cluster responded. `keepone history` shows whether the request was accepted", ErrUnknown)
 	case id == 0:
-		return fmt.Errorf("the request is %w; Ctrl-C does not cancel it. `keepone history` shows the outcome", op.ErrInProgress)
+		return fmt.Errorf("the request is %w; Ctrl-C does not cancel it. `keepone history` shows the outcome", api.ErrInProgress)
 	}
-	return fmt.Errorf("request %d is %w; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` the outcome", id, op.ErrInProgress)
+	return fmt.Errorf("request %d is %w; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` the outcome", id, api.ErrInProgress)
 }
 
 // CallAttended makes a call that is cancelled when this command exits. It prints the progress, and what a command
@@ -115,8 +115,8 @@ func (c *Console) CallAttended(ctx context.Context, method string, request, resp
 	begun, midLine := false, false
 	err := c.Daemon.Call(ctx, method, request, func(line json.RawMessage) {
 		var update struct {
-			op.Progress
-			op.Output
+			api.Progress
+			api.Output
 		}
 		if json.Unmarshal(line, &update) != nil {
 			return
@@ -133,11 +133,11 @@ func (c *Console) CallAttended(ctx context.Context, method string, request, resp
 		}
 		c.Printf("%7.2f s  %s\n", update.After.Seconds(), update.Text)
 	}, response)
-	var remote *api.Error
+	var remote *rpc.Error
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("interrupted: %s", after)
-	case errors.As(err, &remote) && remote.Code == api.CodeRefused && !begun:
+	case errors.As(err, &remote) && remote.Code == rpc.CodeRefused && !begun:
 		return fmt.Errorf("%w: %s", ErrRefused, remote.Message)
 	}
 	return err
@@ -145,16 +145,16 @@ func (c *Console) CallAttended(ctx context.Context, method string, request, resp
 
 // SendRequest commits a request and prints its progress. It returns an error if the request was
 // refused or failed.
-func (c *Console) SendRequest(ctx context.Context, request op.Request) (op.Answer, error) {
-	var answer op.Answer
-	if err := c.CallAndFollow(ctx, op.MethodRequest, request, &answer); err != nil {
+func (c *Console) SendRequest(ctx context.Context, request api.Request) (api.Answer, error) {
+	var answer api.Answer
+	if err := c.CallAndFollow(ctx, api.MethodRequest, request, &answer); err != nil {
 		return answer, err
 	}
 	return answer, AnswerError(answer)
 }
 
 // AnswerError returns an error if the request was refused or has failed.
-func AnswerError(answer op.Answer) error {
+func AnswerError(answer api.Answer) error {
 	switch answer.State {
 	case core.RequestOpen, core.RequestDone:
 		return nil

@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 )
 
 // checkingDaemon has checked one node when it answers.
@@ -23,7 +23,7 @@ func TestChecksInProgress(t *testing.T) {
 	for width, want := range map[int]string{80: "   0.31 s  n1 is checked\n", 0: ""} {
 		var shown bytes.Buffer
 		c := &Console{Err: &shown, Daemon: checkingDaemon{}, errWidth: width}
-		if err := c.QueryAllNodes(t.Context(), op.MethodDoctor, nil); err != nil || shown.String() != want {
+		if err := c.QueryAllNodes(t.Context(), api.MethodDoctor, nil); err != nil || shown.String() != want {
 			t.Errorf("width %d: %q, %v", width, shown.String(), err)
 		}
 	}

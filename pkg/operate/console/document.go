@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // readText reads a document from a file, or from standard input if path is "-".
@@ -73,7 +73,7 @@ func (c *Console) ReadNewDocument(ctx context.Context, path string) (string, cor
 		return text, spec, nil
 	}
 	var current core.Document
-	if queryErr := c.Query(ctx, op.MethodConfig, struct{}{}, &current); queryErr != nil {
+	if queryErr := c.Query(ctx, api.MethodConfig, struct{}{}, &current); queryErr != nil {
 		return "", core.Spec{}, AsInvalidDocument(err)
 	}
 	spec, known, err := config.ParseChange(text, current.Text, config.Options{File: path})
@@ -94,7 +94,7 @@ func (c *Console) DocumentOrPresent(ctx context.Context, file string) (core.Spec
 		return spec, err
 	}
 	var current core.Document
-	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &current); err != nil {
+	if err := c.Query(ctx, api.MethodConfig, struct{}{}, &current); err != nil {
 		return core.Spec{}, err
 	}
 	return config.Parse(current.Text, config.Options{File: "cluster document", Sealed: true, Growing: true})

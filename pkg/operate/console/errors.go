@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
@@ -50,8 +50,8 @@ func (c *Console) PrintError(err error, syntax string) {
 	if errors.As(err, &usageError{}) {
 		err = fmt.Errorf("%w; usage: %s", err, syntax)
 	}
-	var remote *api.Error
-	if errors.As(err, &remote) && remote.Code == api.CodeNoQuorum {
+	var remote *rpc.Error
+	if errors.As(err, &remote) && remote.Code == rpc.CodeNoQuorum {
 		err = fmt.Errorf("%w. `keepone status` shows which nodes are unreachable, and what to do", err)
 	}
 	var document invalidDocumentError
@@ -69,15 +69,15 @@ func (c *Console) PrintError(err error, syntax string) {
 
 // ExitCode returns the exit code of a command that returned err.
 func ExitCode(err error) int {
-	var remote *api.Error
+	var remote *rpc.Error
 	switch {
 	case err == nil:
 		return ExitDone
-	case errors.Is(err, op.ErrInProgress), errors.Is(err, ErrUnknown):
+	case errors.Is(err, api.ErrInProgress), errors.Is(err, ErrUnknown):
 		return ExitUnknown
-	case errors.Is(err, ErrNoQuorum), errors.Is(err, ErrNoDaemon), errors.Is(err, api.ErrNoDaemon):
+	case errors.Is(err, ErrNoQuorum), errors.Is(err, ErrNoDaemon), errors.Is(err, rpc.ErrNoDaemon):
 		return ExitNoQuorum
-	case errors.Is(err, ErrRefused), errors.Is(err, ErrNotConfirmed), errors.Is(err, api.ErrNoAccess):
+	case errors.Is(err, ErrRefused), errors.Is(err, ErrNotConfirmed), errors.Is(err, rpc.ErrNoAccess):
 		return ExitRefused
 	case errors.Is(err, ErrFailed), errors.Is(err, ErrProblemsFound), errors.Is(err, report.ErrNoEvent), errors.Is(err, report.ErrNoFence):
 		return ExitFailed
@@ -91,15 +91,15 @@ func ExitCode(err error) int {
 	return ExitFailed
 }
 
-func remoteExitCode(code api.Code) int {
+func remoteExitCode(code rpc.Code) int {
 	switch code {
-	case api.CodeRefused:
+	case rpc.CodeRefused:
 		return ExitRefused
-	case api.CodeNoQuorum:
+	case rpc.CodeNoQuorum:
 		return ExitNoQuorum
-	case api.CodeUnknown:
+	case rpc.CodeUnknown:
 		return ExitUnknown
-	case api.CodeInternal:
+	case rpc.CodeInternal:
 	}
 	return ExitFailed
 }

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
@@ -25,7 +25,7 @@ const (
 // Cluster is the cluster in which the drill takes place.
 type Cluster interface {
 	// Snapshot returns what the leader sees.
-	Snapshot(context.Context) (op.Snapshot, error)
+	Snapshot(context.Context) (api.Snapshot, error)
 	// PowerOn powers a node on through its BMC. It returns true if the BMC has confirmed that.
 	PowerOn(context.Context, core.NodeName) bool
 }
@@ -47,7 +47,7 @@ func (f Follower) Follow(ctx context.Context, plan whatif.DrillPlan) error {
 
 // waitFor polls the leader until done returns true. It ignores errors, which are normal during an
 // election.
-func (f Follower) waitFor(ctx context.Context, timeout time.Duration, what string, done func(context.Context, op.Snapshot) bool) error {
+func (f Follower) waitFor(ctx context.Context, timeout time.Duration, what string, done func(context.Context, api.Snapshot) bool) error {
 	ctx, cancel := clock.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
@@ -55,7 +55,7 @@ func (f Follower) waitFor(ctx context.Context, timeout time.Duration, what strin
 			return nil
 		}
 		if clock.Pause(ctx, pollInterval) != nil {
-			return fmt.Errorf("%s: %w; `keepone status --watch` shows the progress", what, op.ErrInProgress)
+			return fmt.Errorf("%s: %w; `keepone status --watch` shows the progress", what, api.ErrInProgress)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func (f Follower) waitForTakeover(ctx context.Context, plan whatif.DrillPlan) er
 		if !o.Held {
 			continue
 		}
-		err := f.waitFor(ctx, takeoverTimeout, fmt.Sprintf("the failover of %s", o.Service), func(_ context.Context, snapshot op.Snapshot) bool {
+		err := f.waitFor(ctx, takeoverTimeout, fmt.Sprintf("the failover of %s", o.Service), func(_ context.Context, snapshot api.Snapshot) bool {
 			g := snapshot.State.Services[o.Service].Grant
 			if g == nil || g.Node == f.Node || g.Phase != core.PhaseRunning {
 				return false
@@ -88,7 +88,7 @@ func (f Follower) waitForNode(ctx context.Context) error {
 	ready := 0
 	reported := "" // the newest reason that was reported
 	f.sayf("waiting until %s can run services again, at most %.0f minutes", f.Node, bootTimeout.Minutes())
-	err := f.waitFor(ctx, bootTimeout, "the return of "+string(f.Node), func(ctx context.Context, snapshot op.Snapshot) bool {
+	err := f.waitFor(ctx, bootTimeout, "the return of "+string(f.Node), func(ctx context.Context, snapshot api.Snapshot) bool {
 		reason := f.notReadyReason(snapshot)
 		if reason != "" && reason != reported {
 			reported = reason
@@ -119,7 +119,7 @@ func (f Follower) waitForNode(ctx context.Context) error {
 }
 
 // notReadyReason returns why the node can't run a service again yet, or "" if it can.
-func (f Follower) notReadyReason(snapshot op.Snapshot) string {
+func (f Follower) notReadyReason(snapshot api.Snapshot) string {
 	if node := snapshot.State.Nodes[f.Node]; node.State != core.NodeOnline {
 		return "it is " + string(node.State)
 	}

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
@@ -28,7 +28,7 @@ func (d *recoveringCluster) PowerOn(context.Context, core.NodeName) bool {
 	return !d.off
 }
 
-func (d *recoveringCluster) Snapshot(context.Context) (op.Snapshot, error) {
+func (d *recoveringCluster) Snapshot(context.Context) (api.Snapshot, error) {
 	node := func(name core.NodeName, ready core.Ready) (core.Node, core.NodeView) {
 		instance := core.BootID(name + "1")
 		report := core.Report{BootID: instance, Ready: map[core.ServiceName]core.Ready{"front": ready}}
@@ -43,7 +43,7 @@ func (d *recoveringCluster) Snapshot(context.Context) (op.Snapshot, error) {
 		a.State, seenA = core.NodeFenced, core.NodeView{Live: core.LiveDown}
 	}
 	b, seenB := node("b", core.Ready{OK: true, CanCutOff: true})
-	return op.Snapshot{
+	return api.Snapshot{
 		State: core.State{
 			Spec:  core.Spec{Cluster: "demo", Nodes: []core.NodeSpec{{Name: "a"}, {Name: "b"}}, Services: []core.ServiceSpec{{Name: "front"}}},
 			Nodes: map[core.NodeName]core.Node{"a": a, "b": b},
@@ -51,7 +51,7 @@ func (d *recoveringCluster) Snapshot(context.Context) (op.Snapshot, error) {
 				Name: "front", Epoch: 2, Grant: &core.Grant{Node: "b", BootID: b.BootID, Epoch: 2, Phase: core.PhaseRunning},
 			}},
 		},
-		Facts: op.Facts{Quorum: true, View: core.View{Self: "b", Settled: true, Nodes: map[core.NodeName]core.NodeView{"a": seenA, "b": seenB}}},
+		Facts: api.Facts{Quorum: true, View: core.View{Self: "b", Settled: true, Nodes: map[core.NodeName]core.NodeView{"a": seenA, "b": seenB}}},
 	}, nil
 }
 
@@ -86,7 +86,7 @@ func TestFollow(t *testing.T) {
 func TestFollowEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := Follower{Cluster: &recoveringCluster{began: time.Now(), after: time.Hour}, Node: "a", Say: func(string) {}}
-		if err := f.Follow(t.Context(), whatif.DrillPlan{Node: "a"}); !errors.Is(err, op.ErrInProgress) {
+		if err := f.Follow(t.Context(), whatif.DrillPlan{Node: "a"}); !errors.Is(err, api.ErrInProgress) {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -11,15 +11,15 @@ import (
 	"net/netip"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -67,15 +67,15 @@ type Services interface {
 // Cluster is the daemon as a member.
 type Cluster struct {
 	Requests *requests.Server // provides State, and registers a feature's methods and work
-	Local    *api.Local       // for methods that must not wait until State is current
-	Peers    *api.Node        // for methods of the node protocol
+	Local    *rpc.Local       // for methods that must not wait until State is current
+	Peers    *rpc.Node        // for methods of the node protocol
 	Power    *power.Switch
 	Views    []diagnosis.Feature // of all features
 
 	Leads        func() bool                // this node is the leader, and has everything that earlier leaders committed
 	View         func(core.State) core.View // what this node sees of the others
 	VerifyQuorum func(context.Context) error
-	Survey       func(context.Context) (op.Ceph, error) // queries Ceph's layout
+	Survey       func(context.Context) (api.Ceph, error) // queries Ceph's layout
 	AskCeph      func(context.Context, worker.Request) (worker.Response, error)
 	TimeBMCs     func(context.Context) []readiness.BMCTimes
 	DecideNow    func() // wakes the leader's loop
@@ -87,11 +87,11 @@ type Offers struct {
 	// Loops run from the start of the daemon until their context is cancelled. See WhenCurrent.
 	Loops []func(context.Context)
 	// Own adds members to what this node reports about itself. It is called every few seconds, and must not block.
-	Own []func(*op.Own)
+	Own []func(*api.Own)
 	// Checks are this node's additional checks for `keepone doctor`.
 	Checks []readiness.Check
 	// Refresh lists functions that renew the feature's part of the facts for `keepone doctor`. Each needs its own timeout.
-	Refresh []func(context.Context, *op.Facts)
+	Refresh []func(context.Context, *api.Facts)
 	// BeforeStart lists functions that may change the plan of an activation. A failover waits for them.
 	BeforeStart []func(*worker.Plan)
 	// PlannedWork lists functions that report whether a feature has taken machines out of use on purpose.
@@ -148,7 +148,7 @@ type Manager struct {
 	Judge  func(member core.NodeName) any
 	Report func(send func(answer any) error) error
 	// AddFacts adds the manager's state to the facts of this node. CorrectFacts is called with the leader's.
-	AddFacts, CorrectFacts func(*op.Facts, core.Spec)
+	AddFacts, CorrectFacts func(*api.Facts, core.Spec)
 }
 
 // ManagerReading is the manager's state for planned work. It is current only on the leader.

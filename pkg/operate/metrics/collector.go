@@ -7,9 +7,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Names and labels are a public interface. The help strings are also the table in docs/commands.md.
@@ -47,7 +47,7 @@ var nodeStates = []core.NodeState{core.NodeNew, core.NodeOnline, core.NodeSuspec
 
 // collector exports what `keepone status` shows as metrics.
 type collector struct {
-	status   func() op.Snapshot
+	status   func() api.Snapshot
 	features []diagnosis.Feature
 	counters *counters
 }
@@ -158,7 +158,7 @@ func collectService(s diagnosis.Service, gauge gauge) {
 }
 
 // collectProbes sends one value for each probe of a running service whose holder sends reports.
-func collectProbes(snapshot op.Snapshot, gauge gauge) {
+func collectProbes(snapshot api.Snapshot, gauge gauge) {
 	for _, svc := range snapshot.State.Spec.Services {
 		g := snapshot.State.Services[svc.Name].Grant
 		if g == nil || g.Phase != core.PhaseRunning || snapshot.Facts.View.Nodes[g.Node].Report == nil {

@@ -15,15 +15,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
 // twoNodes is a cluster in which a leads and holds front, and b is down and being fenced.
-func twoNodes() op.Snapshot {
+func twoNodes() api.Snapshot {
 	link := func(last byte) []netip.Addr { return []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, last})} }
-	return op.Snapshot{
+	return api.Snapshot{
 		State: core.State{
 			Spec: core.Spec{
 				Cluster: "test", Timing: core.Timing{Suspect: time.Second},
@@ -37,7 +37,7 @@ func twoNodes() op.Snapshot {
 			Fences:  []core.Fence{{ID: 1, Node: "b", State: core.FenceRequested}},
 			History: []core.Event{{ID: 3, Kind: core.EventFailover, Service: "front"}, {ID: 4, Kind: core.EventNode, Node: "b"}},
 		},
-		Facts: op.Facts{
+		Facts: api.Facts{
 			Self: "a", Leader: "a", Quorum: true, At: time.Unix(3600, 0),
 			View: core.View{Self: "a", Nodes: map[core.NodeName]core.NodeView{
 				"a": {Live: core.LiveOnline, Report: &core.Report{
@@ -48,14 +48,14 @@ func twoNodes() op.Snapshot {
 				"b": {Live: core.LiveDown},
 				"c": {Live: core.LiveOnline, Daemon: true, Report: &core.Report{BMCs: map[core.NodeName]string{"a": ""}}},
 			}},
-			Own:   map[core.NodeName]op.Own{"a": {Extra: op.Extra{string(volume.OwnUse): map[core.ServiceName]volume.Use{"front": {Size: 2 << 30, Used: 1e9}}}}},
+			Own:   map[core.NodeName]api.Own{"a": {Extra: api.Extra{string(volume.OwnUse): map[core.ServiceName]volume.Use{"front": {Size: 2 << 30, Used: 1e9}}}}},
 			BMC:   map[core.NodeName]string{"b": "wrong password"},
 			Links: map[core.NodeName]map[int]time.Duration{"a": {0: 120 * time.Millisecond}},
 		},
 	}
 }
 
-func scrape(t *testing.T, status func() op.Snapshot) (page func() string) {
+func scrape(t *testing.T, status func() api.Snapshot) (page func() string) {
 	t.Helper()
 	return scrapeCounted(t, status, openCounters(t.TempDir()))
 }
@@ -64,7 +64,7 @@ func openCounters(dataDir string) *counters {
 	return loadCounters(dataDir, slog.New(slog.DiscardHandler))
 }
 
-func scrapeCounted(t *testing.T, status func() op.Snapshot, counters *counters) (page func() string) {
+func scrapeCounted(t *testing.T, status func() api.Snapshot, counters *counters) (page func() string) {
 	t.Helper()
 	handler, err := handler(status, features.Views, counters)
 	if err != nil {
@@ -118,7 +118,7 @@ func TestMetrics(t *testing.T) {
 }
 
 func TestMetricsWithoutCluster(t *testing.T) {
-	page := scrape(t, func() op.Snapshot { return op.Snapshot{} })()
+	page := scrape(t, func() api.Snapshot { return api.Snapshot{} })()
 	if !strings.Contains(page, "keepone_quorum 0\n") {
 		t.Errorf("a node without a cluster:\n%s", page)
 	}
@@ -126,7 +126,7 @@ func TestMetricsWithoutCluster(t *testing.T) {
 
 func TestFailoversNeverDecrease(t *testing.T) {
 	look := twoNodes()
-	page := scrape(t, func() op.Snapshot { return look })
+	page := scrape(t, func() api.Snapshot { return look })
 	page()
 	page()                                                                                 // does not count the same event twice
 	look.State.History = []core.Event{{ID: 9, Kind: core.EventFailover, Service: "front"}} // the history no longer has the first one
@@ -147,7 +147,7 @@ func TestFailoversOverRestarts(t *testing.T) {
 	}{{"c1", 3, "1"}, {"c1", 9, "2"}, {"c1", 9, "2"}, {"c1", 12, "3"}, {"", 12, "3"}, {"c2", 2, "1"}} {
 		look.State.Cluster, look.State.History = row.cluster, []core.Event{{ID: row.event, Kind: core.EventFailover, Service: "front"}}
 		counters := openCounters(dir) // of a new daemon
-		if got := scrapeCounted(t, func() op.Snapshot { return look }, counters)(); !strings.Contains(got, `keepone_failovers_total{service="front"} `+row.want+"\n") {
+		if got := scrapeCounted(t, func() api.Snapshot { return look }, counters)(); !strings.Contains(got, `keepone_failovers_total{service="front"} `+row.want+"\n") {
 			t.Errorf("%d: not %s:\n%s", i, row.want, got)
 		}
 		if err := counters.save(); err != nil {
@@ -166,7 +166,7 @@ func TestNoCounterOfARemovedService(t *testing.T) {
 	look := twoNodes()
 	look.State.Spec.Services = nil
 	look.State.Services = map[core.ServiceName]core.Service{"front": {Name: "front", Epoch: 7}}
-	if page := scrape(t, func() op.Snapshot { return look })(); strings.Contains(page, `service="front"`) {
+	if page := scrape(t, func() api.Snapshot { return look })(); strings.Contains(page, `service="front"`) {
 		t.Errorf("a removed service has metrics:\n%s", page)
 	}
 }
@@ -177,7 +177,7 @@ func TestProbeMetrics(t *testing.T) {
 	look.State.Spec.Services[0].Probes = []core.ProbeSpec{
 		{Kind: "opennebula", Port: 2633}, {Kind: "http", Port: 2616, Path: "/", Action: core.ActionWarn}, {Kind: "http", Port: 2616, Action: core.ActionWarn},
 	}
-	look.Facts.Failing = op.FailedProbes{"a": {"front": {{Probe: "http:2616", WarnOnly: true}}}}
+	look.Facts.Failing = api.FailedProbes{"a": {"front": {{Probe: "http:2616", WarnOnly: true}}}}
 	var got []string
 	collectProbes(look, func(_ *prometheus.Desc, value float64, labels ...string) {
 		got = append(got, strings.Join(labels, " ")+map[float64]string{0: " passes", 1: " fails"}[value])

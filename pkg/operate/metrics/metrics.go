@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 )
 
 const (
@@ -32,9 +32,9 @@ const (
 
 // Options of a Server.
 type Options struct {
-	Address  string             // ADDRESS:PORT to listen on
-	DataDir  string             // where the counters are saved
-	Status   func() op.Snapshot // is called for each scrape, and returns well within 5 s
+	Address  string              // ADDRESS:PORT to listen on
+	DataDir  string              // where the counters are saved
+	Status   func() api.Snapshot // is called for each scrape, and returns well within 5 s
 	Features []diagnosis.Feature
 	Log      *slog.Logger
 }
@@ -66,7 +66,7 @@ func New(o Options) (*Server, error) {
 }
 
 // handler returns a handler for a registry that contains only keepone's metrics.
-func handler(status func() op.Snapshot, features []diagnosis.Feature, counters *counters) (http.Handler, error) {
+func handler(status func() api.Snapshot, features []diagnosis.Feature, counters *counters) (http.Handler, error) {
 	registry := prometheus.NewRegistry()
 	if err := registry.Register(&collector{status: status, features: features, counters: counters}); err != nil {
 		return nil, err
@@ -109,9 +109,9 @@ func (s *Server) listenAndServe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	listener, err := api.Listen(ctx, address) // also works while the link is still down
+	listener, err := rpc.Listen(ctx, address) // also works while the link is still down
 	if err != nil {
 		return err
 	}
-	return s.http.Serve(api.LimitConnections(listener, maxConnections, maxConnectionsFrom))
+	return s.http.Serve(rpc.LimitConnections(listener, maxConnections, maxConnectionsFrom))
 }

@@ -14,9 +14,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -234,16 +234,16 @@ func TestKnownMetrics(t *testing.T) {
 }
 
 // everything is a cluster that has a value for each metric.
-func everything() op.Snapshot {
+func everything() api.Snapshot {
 	look := twoNodes()
 	look.State.Deliveries = map[string]core.Delivery{"phone": {}}
 	look.State.Spec.Hosts = []core.HostSpec{{Name: "kvm7", BMC: &core.BMCSpec{}}}
 	look.State.Spec.Services[0].Probes = []core.ProbeSpec{{Kind: "tcp", Port: 2633}}
 	own := look.Facts.Own["a"]
-	own.Certificate = op.Validity{Node: time.Unix(1e9, 0)}
+	own.Certificate = api.Validity{Node: time.Unix(1e9, 0)}
 	planned.OwnUPSes.Set(&own.Extra, []planned.UPS{{Name: "ups", State: planned.Mains, Charge: 100}})
 	look.Facts.Own["a"], look.Facts.Leader = own, "a"
-	look.Facts.Guarded = map[core.ServiceName]op.Guarded{"front": {Epoch: 7, Lease: time.Second}}
+	look.Facts.Guarded = map[core.ServiceName]api.Guarded{"front": {Epoch: 7, Lease: time.Second}}
 	look.State.Tables = map[core.TableName]map[string]core.Row{opennebula.Losses.Name: {"front/b": {Value: `{"Open":true,"Pending":[3]}`}}}
 	look.State.Tables[opennebula.Setups.Name] = map[string]core.Row{"front": {}}
 	look.State.Tables[planned.RollTable.Name] = map[string]core.Row{planned.Key: {Value: `{"ID":"r1","Node":"a","Step":"check"}`}}

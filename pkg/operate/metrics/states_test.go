@@ -9,8 +9,8 @@ import (
 
 	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -29,7 +29,7 @@ func stateSeries(page string) map[string]string {
 // one is 1 at each step.
 func TestStateSeriesStay(t *testing.T) {
 	look := twoNodes()
-	page := scrape(t, func() op.Snapshot { return look })
+	page := scrape(t, func() api.Snapshot { return look })
 	series := func(state, holder string) string {
 		return fmt.Sprintf(`keepone_service_state{holder=%q,service="front",state=%q}`, holder, state)
 	}
@@ -75,7 +75,7 @@ func TestEveryStateHasASeries(t *testing.T) {
 	}
 	look := twoNodes()
 	look.State.Spec.Services[0].Nodes = []core.NodeName{"b"}
-	if got := stateSeries(scrape(t, func() op.Snapshot { return look })())[`keepone_service_state{holder="a",service="front",state="running"}`]; got != "1" {
+	if got := stateSeries(scrape(t, func() api.Snapshot { return look })())[`keepone_service_state{holder="a",service="front",state="running"}`]; got != "1" {
 		t.Errorf("a holder that the document does not allow: %q", got)
 	}
 }
@@ -84,9 +84,9 @@ func TestEveryStateHasASeries(t *testing.T) {
 func TestOperationMetrics(t *testing.T) {
 	look := twoNodes()
 	look.State.Deliveries = map[string]core.Delivery{"phone": {Failure: "refused"}, "mail": {}}
-	look.Facts.Own["b"] = op.Own{Certificate: op.Validity{Node: look.Facts.At.AddDate(5, 0, 0)}}
-	look.Facts.Guarded = map[core.ServiceName]op.Guarded{"front": {Epoch: 7, Lease: 2500e6}}
-	page := scrape(t, func() op.Snapshot { return look })()
+	look.Facts.Own["b"] = api.Own{Certificate: api.Validity{Node: look.Facts.At.AddDate(5, 0, 0)}}
+	look.Facts.Guarded = map[core.ServiceName]api.Guarded{"front": {Epoch: 7, Lease: 2500e6}}
+	page := scrape(t, func() api.Snapshot { return look })()
 	for _, want := range []string{
 		`keepone_problems{severity="critical"} 0`, `keepone_problems{severity="info"} 0`,
 		`keepone_notify_failing{target="phone"} 1`, `keepone_notify_failing{target="mail"} 0`,
@@ -107,7 +107,7 @@ func TestOperationMetrics(t *testing.T) {
 		t.Log(page)
 	}
 	look.Facts.Leader, look.Facts.Quorum = "", false
-	if page := scrape(t, func() op.Snapshot { return look })(); !strings.Contains(page, `keepone_problems{severity="critical"} 1`) {
+	if page := scrape(t, func() api.Snapshot { return look })(); !strings.Contains(page, `keepone_problems{severity="critical"} 1`) {
 		t.Errorf("without a quorum:\n%s", page)
 	}
 }
@@ -115,7 +115,7 @@ func TestOperationMetrics(t *testing.T) {
 // BenchmarkScrape measures a scrape of the largest cluster: 15 nodes and 32 services.
 func BenchmarkScrape(b *testing.B) {
 	look := largest()
-	handler, err := handler(func() op.Snapshot { return look }, features.Views, openCounters(b.TempDir()))
+	handler, err := handler(func() api.Snapshot { return look }, features.Views, openCounters(b.TempDir()))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func BenchmarkScrape(b *testing.B) {
 	b.ReportMetric(float64(size), "bytes")
 }
 
-func largest() op.Snapshot {
+func largest() api.Snapshot {
 	look := twoNodes()
 	view := look.Facts.View.Nodes["a"]
 	look.State.Spec.Nodes, look.State.Spec.Services = nil, nil
@@ -152,10 +152,10 @@ func TestLeaseOfOldHolder(t *testing.T) {
 	look := reporttest.Healthy()
 	for name, c := range map[string]struct {
 		self  core.NodeName
-		guard op.Guarded
-	}{"it has moved": {"b", op.Guarded{Epoch: 6, Lease: -221 * time.Second}}, "it was stopped": {"a", op.Guarded{Epoch: 7, Stopped: true, Lease: -221 * time.Second}}} {
-		look.Facts.Self, look.Facts.Guarded = c.self, map[core.ServiceName]op.Guarded{"front": c.guard}
-		if page := scrape(t, func() op.Snapshot { return look })(); strings.Contains(page, "keepone_lease_seconds{") {
+		guard api.Guarded
+	}{"it has moved": {"b", api.Guarded{Epoch: 6, Lease: -221 * time.Second}}, "it was stopped": {"a", api.Guarded{Epoch: 7, Stopped: true, Lease: -221 * time.Second}}} {
+		look.Facts.Self, look.Facts.Guarded = c.self, map[core.ServiceName]api.Guarded{"front": c.guard}
+		if page := scrape(t, func() api.Snapshot { return look })(); strings.Contains(page, "keepone_lease_seconds{") {
 			t.Errorf("%s, and has a lease", name)
 		}
 	}
@@ -164,7 +164,7 @@ func TestLeaseOfOldHolder(t *testing.T) {
 func TestHostWithoutAGuardHasAState(t *testing.T) {
 	look := twoNodes()
 	look.State.Spec.Hosts = []core.HostSpec{{Name: "kvm7", BMC: &core.BMCSpec{}}}
-	page := scrape(t, func() op.Snapshot { return look })()
+	page := scrape(t, func() api.Snapshot { return look })()
 	for _, want := range []string{`keepone_host_state{host="kvm7",state="not watched"} 1`, `keepone_host_state{host="kvm7",state="online"} 0`} {
 		if !strings.Contains(page, want) {
 			t.Errorf("%s is missing", want)

@@ -10,13 +10,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -40,7 +40,7 @@ type keeper struct {
 // Register loads the pins of a daemon, and keeps them up to date. recheck is called after a pin was replaced.
 func Register(d *feature.Daemon, pins *fenceagent.Pins, recheck func(context.Context)) {
 	k := newKeeper(d.Requests, pins, d.File.DataDir, recheck)
-	requests.Handle(d.Requests, op.MethodAcceptCertificate, api.AccessChange, k.accept)
+	requests.Handle(d.Requests, api.MethodAcceptCertificate, rpc.AccessChange, k.accept)
 	d.Own = append(d.Own, k.addChanged)
 	d.WhenCurrent(k.run)
 }
@@ -150,7 +150,7 @@ func (k *keeper) nextChange(state *core.State) (core.Command, error) {
 }
 
 // addChanged reports the certificates that this node has refused.
-func (k *keeper) addChanged(own *op.Own) {
+func (k *keeper) addChanged(own *api.Own) {
 	refused := k.pins.Refused()
 	if len(refused) == 0 {
 		return
@@ -159,7 +159,7 @@ func (k *keeper) addChanged(own *op.Own) {
 	devices := machinesByDevice(&state)
 	for _, name := range slices.Sorted(maps.Keys(refused)) {
 		pinned, _ := k.pins.Get(name)
-		own.ChangedCertificates = append(own.ChangedCertificates, op.ChangedCertificate{
+		own.ChangedCertificates = append(own.ChangedCertificates, api.ChangedCertificate{
 			Device: name, Machines: devices[name], Pinned: pinned.Fingerprint,
 			Fingerprint: refused[name].Fingerprint, PublicKey: refused[name].PublicKey,
 		})
@@ -167,7 +167,7 @@ func (k *keeper) addChanged(own *op.Own) {
 }
 
 // accept replaces a pin by the certificate that an operator was shown.
-func (k *keeper) accept(ctx context.Context, c requests.Caller, ask op.ChangedCertificate, _ func(any) error) (struct{}, error) {
+func (k *keeper) accept(ctx context.Context, c requests.Caller, ask api.ChangedCertificate, _ func(any) error) (struct{}, error) {
 	if err := k.CheckLevel(core.SetRow{}); err != nil {
 		return struct{}{}, err
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -43,8 +43,8 @@ func synchronize(t *testing.T, keepers ...*keeper) {
 	}
 }
 
-func refusedBy(k *keeper) []op.ChangedCertificate {
-	var own op.Own
+func refusedBy(k *keeper) []api.ChangedCertificate {
+	var own api.Own
 	k.addChanged(&own)
 	return own.ChangedCertificates
 }

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // maxPowerOns is how many nodes may wait for Run to power them on. A cluster document can't contain more.
@@ -45,25 +45,25 @@ func New(state func() core.State, bmcs BMCs, log *slog.Logger) *Switch {
 }
 
 // Do returns the power state of a node, or powers it on.
-func (p *Switch) Do(ctx context.Context, ask op.Power, by string) (op.Powered, error) {
+func (p *Switch) Do(ctx context.Context, ask api.Power, by string) (api.Powered, error) {
 	if ask.On {
 		p.log.Info("powering a node on", "node", string(ask.Node), "by", by)
 		if ask.Later && p.OnLater(ask.Node) {
-			return op.Powered{}, nil
+			return api.Powered{}, nil
 		}
 		err := p.on(ctx, ask.Node)
-		return op.Powered{On: err == nil}, err
+		return api.Powered{On: err == nil}, err
 	}
 	ctx, cancel := clock.WithTimeout(ctx, fence.CallTimeout)
 	defer cancel()
 	power, err := p.Read(ctx, ask.Node)
 	if errors.Is(err, fence.ErrNoBMC) {
-		return op.Powered{}, api.Refuse("%v", err)
+		return api.Powered{}, rpc.Refuse("%v", err)
 	}
 	if err != nil {
-		return op.Powered{}, fmt.Errorf("read power of %s: %w", ask.Node, err)
+		return api.Powered{}, fmt.Errorf("read power of %s: %w", ask.Node, err)
 	}
-	return op.Powered{On: power == ipmi.On}, nil
+	return api.Powered{On: power == ipmi.On}, nil
 }
 
 func (p *Switch) on(ctx context.Context, node core.NodeName) error { return p.On(ctx, node, nil) }

@@ -5,17 +5,17 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// Handle adds op.MethodPowerOn to the server of requests.
+// Handle adds api.MethodPowerOn to the server of requests.
 func (p *Switch) Handle(s *requests.Server) {
-	requests.Handle(s, op.MethodPowerOn, api.AccessChange, operatorSwitch{p, s}.powerOn)
+	requests.Handle(s, api.MethodPowerOn, rpc.AccessChange, operatorSwitch{p, s}.powerOn)
 }
 
 // operatorSwitch carries out `keepone power on NODE`.
@@ -25,19 +25,19 @@ type operatorSwitch struct {
 }
 
 // powerOn powers a machine on, unless it is on. It needs no quorum, because the machine may be the missing voter.
-func (p operatorSwitch) powerOn(ctx context.Context, c requests.Caller, ask op.PowerOn, _ func(any) error) (op.Answer, error) {
+func (p operatorSwitch) powerOn(ctx context.Context, c requests.Caller, ask api.PowerOn, _ func(any) error) (api.Answer, error) {
 	name := ask.Machine
 	state := p.server.Cluster.State()
 	machine := state.Spec.Machine(name)
 	switch {
 	case machine == nil:
-		return op.Answer{}, api.Refuse("%s knows no node or host %q: `keepone status` lists them", p.server.Node, core.Truncate(string(name), 80))
+		return api.Answer{}, rpc.Refuse("%s knows no node or host %q: `keepone status` lists them", p.server.Node, core.Truncate(string(name), 80))
 	case state.IsBeingPoweredOff(name, p.server.Cluster.Now()):
-		return op.Answer{}, api.Refuse("%s is being fenced, and a power-on would prevent the proof that it is off: try again in a few seconds", name)
+		return api.Answer{}, rpc.Refuse("%s is being fenced, and a power-on would prevent the proof that it is off: try again in a few seconds", name)
 	case name == p.server.Node || state.IsHeard(p.server.Facts(ctx).View, name):
-		return op.Answer{State: core.RequestDone, Same: true, Text: fmt.Sprintf("%s is running: nothing to do", name)}, nil
+		return api.Answer{State: core.RequestDone, Same: true, Text: fmt.Sprintf("%s is running: nothing to do", name)}, nil
 	case !machine.CanBeSwitchedOn():
-		return op.Answer{}, api.Refuse("%s has no BMC, fence device or wake_on_lan in the cluster document: press its power button", name)
+		return api.Answer{}, rpc.Refuse("%s has no BMC, fence device or wake_on_lan in the cluster document: press its power button", name)
 	}
 
 	// After any other error the order is still sent, because one of several devices may carry it out.
@@ -48,16 +48,16 @@ func (p operatorSwitch) powerOn(ctx context.Context, c requests.Caller, ask op.P
 	switch {
 	case reportsOn && !onlyOutletsAreOn:
 		text := fmt.Sprintf("%s is already on, and may still be booting: nothing to do", name)
-		return op.Answer{State: core.RequestDone, Same: true, Text: text}, nil
+		return api.Answer{State: core.RequestDone, Same: true, Text: text}, nil
 	case hasOnlyPacket && machine.WakeOnLAN == "":
-		return op.Answer{}, api.Refuse("the outlets of %s are already on, and no other device can start it: if it is off, press its power button", name)
+		return api.Answer{}, rpc.Refuse("the outlets of %s are already on, and no other device can start it: if it is off, press its power button", name)
 	}
 
 	by := fmt.Sprintf("%s on %s", c.Name, p.server.Node)
 	p.log.Info("powering a node on", "node", string(name), "by", by)
 	recordErr := p.record(ctx, name, by) // first, because an order without a response may still take effect
 	if err := p.on(ctx, name); err != nil {
-		return op.Answer{State: core.RequestFailed, Text: fmt.Sprintf("%v. Try it on another node, or run `keepone fence check`", err)}, nil
+		return api.Answer{State: core.RequestFailed, Text: fmt.Sprintf("%v. Try it on another node, or run `keepone fence check`", err)}, nil
 	}
 	text := fmt.Sprintf("%s is powered on. `keepone status` shows when it has booted", name)
 	if hasOnlyPacket {
@@ -66,7 +66,7 @@ func (p operatorSwitch) powerOn(ctx context.Context, c requests.Caller, ask op.P
 	if recordErr != nil {
 		text += fmt.Sprintf(". The history may not show this power-on: %v", recordErr)
 	}
-	return op.Answer{State: core.RequestDone, Text: text}, nil
+	return api.Answer{State: core.RequestDone, Text: text}, nil
 }
 
 // record adds the order to the history.

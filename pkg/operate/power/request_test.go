@@ -8,11 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -21,7 +21,7 @@ import (
 type leaderless struct{ requests.Cluster }
 
 func (leaderless) Propose(context.Context, core.Command) (core.Outcome, error) {
-	return core.Refused, api.ErrNoLeader
+	return core.Refused, rpc.ErrNoLeader
 }
 
 // unheard is a set of machines that send no heartbeats.
@@ -72,8 +72,8 @@ func TestOperatorPowersOn(t *testing.T) {
 				Fences:    []core.Fence{{ID: 1, Node: "fenced", State: core.FenceRequested}},
 				PowerOffs: []core.PowerOff{{Fence: 1}},
 			}}
-			server := &requests.Server{Node: "n1", Cluster: cluster, Facts: func(context.Context) op.Facts {
-				return op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"runs": {Live: core.LiveOnline}}}}
+			server := &requests.Server{Node: "n1", Cluster: cluster, Facts: func(context.Context) api.Facts {
+				return api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"runs": {Live: core.LiveOnline}}}}
 			}}
 			if c.noQuorum {
 				server.Cluster = leaderless{cluster}
@@ -81,7 +81,7 @@ func TestOperatorPowersOn(t *testing.T) {
 			p := c.site.newSwitch()
 			p.bmcs.(*fence.Reader).Know(unheard{})
 			p.state = cluster.State
-			answer, err := operatorSwitch{p, server}.powerOn(t.Context(), requests.Caller{Name: "root"}, op.PowerOn{Machine: c.machine}, nil)
+			answer, err := operatorSwitch{p, server}.powerOn(t.Context(), requests.Caller{Name: "root"}, api.PowerOn{Machine: c.machine}, nil)
 			got := fmt.Sprintln(answer.State, answer.Text, err)
 			history := cluster.State().History
 			if !strings.Contains(got, c.want) || len(c.site.events) != c.orders || len(history) != c.events {

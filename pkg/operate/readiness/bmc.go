@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -149,7 +149,7 @@ func (b *BMCs) keep(name core.NodeName, err error) (changed bool) {
 }
 
 // AddFailing adds for how long each BMC has failed, and which ones refuse the login.
-func (b *BMCs) AddFailing(own *op.Own) {
+func (b *BMCs) AddFailing(own *api.Own) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	own.BMCFailing = map[core.NodeName]time.Duration{}

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestBMCProblems: a BMC that was not checked yet differs from one without a problem, and a node that
@@ -50,7 +50,7 @@ func TestRefusedLoginIsReported(t *testing.T) {
 	b.keep("repaired", nil)
 	b.keep("unreachable", errors.New("no response"))
 
-	var own op.Own
+	var own api.Own
 	b.AddFailing(&own)
 	if want := []core.NodeName{"refuses"}; !slices.Equal(own.BMCLoginRefused, want) {
 		t.Errorf("refused: %v, want %v", own.BMCLoginRefused, want)

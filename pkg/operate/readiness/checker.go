@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // MethodFindings of the node protocol makes a member check now, and returns its Findings.
@@ -46,12 +46,12 @@ type Findings struct {
 type Checker struct {
 	Self    core.NodeName
 	State   func() core.State
-	Facts   func(context.Context) op.Facts // what the leader sees, or this node if no leader answers
+	Facts   func(context.Context) api.Facts // what the leader sees, or this node if no leader answers
 	Call    Call
 	Heard   func(core.NodeName) boottime.Time // when a node's last heartbeat arrived here; zero: never
 	Storage *Storage
 	BMCs    *BMCs
-	Ceph    func(context.Context) op.Ceph
+	Ceph    func(context.Context) api.Ceph
 
 	GuardVersion func() string
 	Certificate  func() string // a warning about this node's certificate; empty: none
@@ -61,7 +61,7 @@ type Checker struct {
 	More         []Check       // of features
 	Features     []diagnosis.Feature
 	// Refresh lists functions with which features renew their facts for `keepone doctor`.
-	Refresh []func(context.Context, *op.Facts)
+	Refresh []func(context.Context, *api.Facts)
 }
 
 // Check is a line of `keepone doctor` about this node, or a function that returns lines about the cluster.
@@ -72,7 +72,7 @@ type Check struct {
 
 	// OfCluster is set instead of the other fields. It runs in parallel with the checks of the nodes, and must
 	// have its own timeout.
-	OfCluster func(context.Context) []op.Check
+	OfCluster func(context.Context) []api.Check
 }
 
 // Findings checks now what a fence of the other nodes, and a start here, would need of this node.
@@ -98,17 +98,17 @@ func (c *Checker) Findings(ctx context.Context) Findings {
 
 // FenceCheck makes every member run its checks now. The result contains the whole State, so the caller must remove
 // the secrets before it leaves the daemon.
-func (c *Checker) FenceCheck(ctx context.Context) op.FenceCheck {
+func (c *Checker) FenceCheck(ctx context.Context) api.FenceCheck {
 	state := c.State()
 	facts, _, silent := c.askMembers(ctx, state)
-	return op.FenceCheck{Look: op.Snapshot{State: state, Facts: facts}, Silent: silent}
+	return api.FenceCheck{Look: api.Snapshot{State: state, Facts: facts}, Silent: silent}
 }
 
 // askMembers makes every member run its checks now. It returns the facts with the members' findings in place of
 // their last reports, the findings themselves, and the error of each member that did not respond.
 func (c *Checker) askMembers(
 	ctx context.Context, state core.State,
-) (facts op.Facts, found map[core.NodeName]Findings, silent map[core.NodeName]string) {
+) (facts api.Facts, found map[core.NodeName]Findings, silent map[core.NodeName]string) {
 	facts = c.Facts(ctx)
 	found, silent = map[core.NodeName]Findings{}, map[core.NodeName]string{}
 	var mu sync.Mutex

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestWithFindings: a node's findings replace those of its last report, and nothing else of it.
@@ -44,8 +44,8 @@ func TestFenceCheck(t *testing.T) {
 	}
 	c := Checker{
 		State: func() core.State { return state },
-		Facts: func(context.Context) op.Facts {
-			return op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": old(), "b": old(), "c": old()}}, BMC: map[core.NodeName]string{"a": "old"}}
+		Facts: func(context.Context) api.Facts {
+			return api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": old(), "b": old(), "c": old()}}, BMC: map[core.NodeName]string{"a": "old"}}
 		},
 		Call: func(_ context.Context, member core.NodeName, method string, _, out any) error {
 			if method != MethodFindings || member == "c" {

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestClockOffsets: the answer of a slow node says how exact the comparison is.
@@ -39,7 +39,7 @@ func TestClockOffsets(t *testing.T) {
 				t.Errorf("%s is %s ahead, measured %+v", name, ahead, got)
 			}
 		}
-		e := examination{self: "a", offsets: offsets, facts: op.Facts{Clocks: map[core.NodeName]time.Duration{"old": time.Hour}}}
+		e := examination{self: "a", offsets: offsets, facts: api.Facts{Clocks: map[core.NodeName]time.Duration{"old": time.Hour}}}
 		for _, name := range members {
 			e.clock(name)
 		}

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/storage/dmcache"
 )
@@ -22,11 +22,11 @@ import (
 // examination collects the checks of one `keepone doctor`.
 type examination struct {
 	state   core.State
-	facts   op.Facts
+	facts   api.Facts
 	found   map[core.NodeName]Findings
 	self    core.NodeName                      // the node that runs doctor
 	offsets map[core.NodeName]core.ClockOffset // clocks of the others; without an entry: not measured
-	checks  []op.Check
+	checks  []api.Check
 }
 
 // add records one check. Its text is problem, or fine if problem is empty. An empty node means the whole cluster.
@@ -35,8 +35,8 @@ func (e *examination) add(node core.NodeName, what, problem, fine string) {
 }
 
 // addNeeding is like add, for a check that can't pass without a prerequisite.
-func (e *examination) addNeeding(needs op.Prerequisite, node core.NodeName, what, problem, fine string) {
-	check := op.Check{Node: node, What: what, OK: problem == "", Text: fine, Needs: needs}
+func (e *examination) addNeeding(needs api.Prerequisite, node core.NodeName, what, problem, fine string) {
+	check := api.Check{Node: node, What: what, OK: problem == "", Text: fine, Needs: needs}
 	if problem != "" {
 		check.Text = problem
 	}
@@ -45,16 +45,16 @@ func (e *examination) addNeeding(needs op.Prerequisite, node core.NodeName, what
 
 // Doctor checks everything that a failover needs. Every member runs its checks now, because its last report may be
 // outdated.
-func (c *Checker) Doctor(ctx context.Context) op.Doctor {
+func (c *Checker) Doctor(ctx context.Context) api.Doctor {
 	e := examination{state: c.State()}
-	var layout op.Ceph
+	var layout api.Ceph
 	var survey sync.WaitGroup
 	survey.Go(func() {
 		layout = c.Ceph(ctx)
 		ended(ctx, "Ceph", layout.Problem)
 	})
 	survey.Go(func() { e.self, e.offsets = c.Self, c.clockOffsets(ctx, e.state.NodeNames()) })
-	var ofFeatures []op.Check
+	var ofFeatures []api.Check
 	survey.Go(func() { ofFeatures = c.checkCluster(ctx) })
 	e.facts, e.found, _ = c.askMembers(ctx, e.state)
 	survey.Wait()
@@ -91,12 +91,12 @@ func (c *Checker) Doctor(ctx context.Context) op.Doctor {
 	}
 	c.checkSelf(ctx, &e)
 	e.reboots()
-	return op.Doctor{Checks: append(e.checks, ofFeatures...)}
+	return api.Doctor{Checks: append(e.checks, ofFeatures...)}
 }
 
 // checkCluster returns the lines that features have about the whole cluster.
-func (c *Checker) checkCluster(ctx context.Context) []op.Check {
-	var all []op.Check
+func (c *Checker) checkCluster(ctx context.Context) []api.Check {
+	var all []api.Check
 	for _, check := range c.More {
 		if check.OfCluster != nil {
 			all = append(all, check.OfCluster(ctx)...)
@@ -142,19 +142,19 @@ func (e *examination) quorum() {
 func (e *examination) members() {
 	for _, node := range e.state.Spec.Nodes {
 		if _, isMember := e.state.Nodes[node.Name]; !isMember {
-			e.addNeeding(op.NeedsOtherNode, "", "members", string(node.Name)+" is in the cluster document, but has not joined: `keepone status` shows what to do", "")
+			e.addNeeding(api.NeedsOtherNode, "", "members", string(node.Name)+" is in the cluster document, but has not joined: `keepone status` shows what to do", "")
 		}
 	}
 }
 
 // tolerance adds the verdict of the status, from the results of this examination.
-func (e *examination) tolerance(features []diagnosis.Feature, layout op.Ceph) {
+func (e *examination) tolerance(features []diagnosis.Feature, layout api.Ceph) {
 	if layout.Problem == "" && e.facts.Own != nil { // otherwise the holder's outlook counts
 		own := e.facts.Own[e.self]
 		own.Ceph = NewCephOutlook(e.state.Spec, layout, e.facts.Now)
 		e.facts.Own[e.self] = own
 	}
-	status := diagnosis.NewStatus(op.Snapshot{State: e.state, Facts: e.facts}, features)
+	status := diagnosis.NewStatus(api.Snapshot{State: e.state, Facts: e.facts}, features)
 	e.checks = append(e.checks, report.ToleranceChecks(status.Tolerance)...)
 }
 
@@ -192,14 +192,14 @@ func (e *examination) devices(table string, name core.NodeName) {
 func (e *examination) bmc(name core.NodeName) {
 	spec := e.state.Spec.Node(name)
 	if spec != nil && spec.BMC != nil {
-		e.addNeeding(op.NeedsOtherNode, name, "BMC", e.facts.BMC[name], "can be used to fence the node")
+		e.addNeeding(api.NeedsOtherNode, name, "BMC", e.facts.BMC[name], "can be used to fence the node")
 	} else if problem := e.state.NeedsHuman(name); problem != "" {
-		e.addNeeding(op.NeedsOtherNode, name, "BMC", problem, "")
+		e.addNeeding(api.NeedsOtherNode, name, "BMC", problem, "")
 	} else if service := e.state.ServiceWritingOutside(name); service != "" {
 		const problem = "none in the cluster document, and cutting off the storage does not keep %s from writing to %s: add a BMC or a fence device"
-		e.addNeeding(op.NeedsOtherNode, name, "BMC", fmt.Sprintf(problem, service, e.state.OutsideWrites(service)), "")
+		e.addNeeding(api.NeedsOtherNode, name, "BMC", fmt.Sprintf(problem, service, e.state.OutsideWrites(service)), "")
 	} else if spec != nil && !spec.Witness {
-		e.addNeeding(op.NeedsOtherNode, name, "BMC", "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`", "")
+		e.addNeeding(api.NeedsOtherNode, name, "BMC", "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`", "")
 	}
 }
 
@@ -237,7 +237,7 @@ func (e *examination) fencing(name core.NodeName) {
 		if writes := e.state.OutsideWrites(svc.Name); writes.Any() {
 			fine += fmt.Sprintf(", but not by storage alone, because it also writes to %s", writes)
 		}
-		e.addNeeding(op.NeedsOtherNode, name, "fence for "+string(svc.Name), problem, fine)
+		e.addNeeding(api.NeedsOtherNode, name, "fence for "+string(svc.Name), problem, fine)
 	}
 }
 
@@ -262,9 +262,9 @@ func (e *examination) daemon(name core.NodeName) {
 		if !ready.OK && problem == "" {
 			problem = "not checked yet: repeat this in a few seconds"
 		}
-		var needs op.Prerequisite
+		var needs api.Prerequisite
 		if slices.Contains(e.found[name].MissingImages, svc.Name) {
-			needs = op.NeedsImage
+			needs = api.NeedsImage
 		}
 		e.addNeeding(needs, name, "storage of "+string(svc.Name), problem, storageOf(svc.Volume).describe(ready))
 	}

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // problems returns the problem of each check, empty if there is none, by node and name of the check.
@@ -42,7 +42,7 @@ func TestDoctorNextHolders(t *testing.T) {
 	ready := &core.Report{BootID: "b1", Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}}
 	view := core.View{Nodes: map[core.NodeName]core.NodeView{"b": {Live: core.LiveOnline, BootID: "b1", Daemon: true, Report: ready}}}
 	cluster := func(standby bool) examination {
-		return examination{facts: op.Facts{View: view}, state: core.State{
+		return examination{facts: api.Facts{View: view}, state: core.State{
 			Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a"}, {Name: "b"}}, Services: []core.ServiceSpec{{Name: "one"}}},
 			Nodes: map[core.NodeName]core.Node{
 				"a": {Name: "a", BootID: "a1", State: core.NodeOnline}, "b": {Name: "b", BootID: "b1", State: core.NodeOnline, Standby: standby},
@@ -82,7 +82,7 @@ func TestDoctorHears(t *testing.T) {
 	} {
 		e := examination{
 			state: core.State{Nodes: map[core.NodeName]core.Node{"a": {}, "b": {}, "c": {}}},
-			facts: op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": online("a", "b", "c"), "b": row.b, "c": row.c}}},
+			facts: api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": online("a", "b", "c"), "b": row.b, "c": row.c}}},
 		}
 		e.hears("b")
 		wantProblem(t, name, e, "b receives heartbeats from the others", row.want)
@@ -92,7 +92,7 @@ func TestDoctorHears(t *testing.T) {
 func TestDoctorHeartbeats(t *testing.T) {
 	e := examination{
 		state: core.State{Spec: core.Spec{Timing: core.Timing{Suspect: time.Second}}},
-		facts: op.Facts{
+		facts: api.Facts{
 			View: core.View{Nodes: map[core.NodeName]core.NodeView{
 				"a": {Live: core.LiveOnline}, "b": {Live: core.LiveDown, Silent: 5 * time.Second}, "c": {Live: core.LiveSuspect, OnlyReports: true},
 			}},
@@ -111,7 +111,7 @@ func TestDoctorHeartbeats(t *testing.T) {
 }
 
 func TestDoctorClock(t *testing.T) {
-	e := examination{facts: op.Facts{Clocks: map[core.NodeName]time.Duration{"a": -900 * time.Millisecond, "b": 3 * time.Second, "c": -2 * time.Hour}}}
+	e := examination{facts: api.Facts{Clocks: map[core.NodeName]time.Duration{"a": -900 * time.Millisecond, "b": 3 * time.Second, "c": -2 * time.Hour}}}
 	for _, name := range []core.NodeName{"a", "b", "c", "silent"} {
 		e.clock(name)
 	}
@@ -127,7 +127,7 @@ func TestDoctorClock(t *testing.T) {
 func TestDoctorNTP(t *testing.T) {
 	e := examination{
 		state: core.State{Nodes: map[core.NodeName]core.Node{"a": {}, "b": {}, "unknown": {}}},
-		facts: op.Facts{Own: map[core.NodeName]op.Own{
+		facts: api.Facts{Own: map[core.NodeName]api.Own{
 			"a":       {ClockSynced: clockSynced(unix.Timex{Maxerror: 16_000_000, Status: unix.STA_UNSYNC})},
 			"b":       {ClockSynced: clockSynced(unix.Timex{Maxerror: 120_000})},
 			"removed": {ClockSynced: clockSynced(unix.Timex{Maxerror: 16_000_000})},
@@ -149,7 +149,7 @@ func TestDoctorAddresses(t *testing.T) {
 			Spec:  core.Spec{Nodes: []core.NodeSpec{{Name: "a", Links: []netip.Addr{right}}, {Name: "b", Links: []netip.Addr{wrong}}}},
 			Nodes: map[core.NodeName]core.Node{"a": {}, "b": {}},
 		},
-		facts: op.Facts{Own: map[core.NodeName]op.Own{"a": {Links: []netip.Addr{right}}, "b": {Links: []netip.Addr{right}}}},
+		facts: api.Facts{Own: map[core.NodeName]api.Own{"a": {Links: []netip.Addr{right}}, "b": {Links: []netip.Addr{right}}}},
 	}
 	e.addresses()
 	wantProblem(t, "", e, "a link addresses", "")
@@ -172,7 +172,7 @@ func TestDoctorVersions(t *testing.T) {
 		t.Helper()
 		e := examination{
 			state: core.State{Nodes: map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}}},
-			facts: op.Facts{View: core.View{Nodes: nodes}},
+			facts: api.Facts{View: core.View{Nodes: nodes}},
 		}
 		e.versions()
 		wantProblem(t, name, e, " versions", want)
@@ -227,7 +227,7 @@ func TestDoctorFenceDevices(t *testing.T) {
 	}}
 	e := examination{
 		state: core.State{Nodes: map[core.NodeName]core.Node{"a": {}, "b": {}}},
-		facts: op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": {Report: found}}}},
+		facts: api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": {Report: found}}}},
 	}
 	e.devices("node", "b")
 	e.devices("host", "kvm7")

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -57,7 +57,7 @@ func (c *Ceph) survey(ctx context.Context, spec core.Spec, timeout time.Duration
 }
 
 // layout checks whether Ceph survives the loss of each node. A witness need not have access to Ceph.
-func (e *examination) layout(self core.NodeName, found op.Ceph) {
+func (e *examination) layout(self core.NodeName, found api.Ceph) {
 	const what = "Ceph's layout"
 	if spec := e.state.Spec.Node(self); spec != nil && spec.Witness && found.Problem != "" {
 		e.add("", what, "", "not checked, because "+string(self)+" is a witness: run `keepone doctor` on another node")
@@ -69,7 +69,7 @@ func (e *examination) layout(self core.NodeName, found op.Ceph) {
 	}
 	for _, f := range found.Survey.Findings(e.state.Spec.Nodes, found.User) {
 		if f.Risk != "" {
-			e.checks = append(e.checks, op.Check{What: f.What, OK: true, Note: true, Text: f.Risk})
+			e.checks = append(e.checks, api.Check{What: f.What, OK: true, Note: true, Text: f.Risk})
 			continue
 		}
 		e.add("", f.What, f.Problem, f.Fine)

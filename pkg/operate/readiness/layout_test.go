@@ -9,11 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -73,13 +73,13 @@ func TestDoctorLayout(t *testing.T) {
 	monitor := ceph.Survey{Layout: ceph.Layout{Monitors: []ceph.Monitor{{Name: "a", At: []netip.Addr{at}, InQuorum: true}}}}
 	for name, c := range map[string]struct {
 		self        core.NodeName
-		found       op.Ceph
+		found       api.Ceph
 		check, want string
 	}{
-		"one monitor":            {"a", op.Ceph{Survey: monitor}, " Ceph monitors", "if a is lost"},
-		"Ceph on other machines": {"a", op.Ceph{}, " Ceph", ""},
-		"no answer":              {"a", op.Ceph{Problem: "no answer"}, " Ceph's layout", "no answer"},
-		"no answer to a witness": {"w", op.Ceph{Problem: "no keyring"}, " Ceph's layout", ""},
+		"one monitor":            {"a", api.Ceph{Survey: monitor}, " Ceph monitors", "if a is lost"},
+		"Ceph on other machines": {"a", api.Ceph{}, " Ceph", ""},
+		"no answer":              {"a", api.Ceph{Problem: "no answer"}, " Ceph's layout", "no answer"},
+		"no answer to a witness": {"w", api.Ceph{Problem: "no keyring"}, " Ceph's layout", ""},
 	} {
 		e := examination{state: core.State{Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a", Links: []netip.Addr{at}}, {Name: "w", Witness: true}}}}}
 		e.layout(c.self, c.found)

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -33,13 +33,13 @@ type OutlookWatch struct {
 	Now     func() core.Time
 	Changed func()
 
-	newest       atomic.Pointer[op.CephOutlook]
+	newest       atomic.Pointer[api.CephOutlook]
 	interval     time.Duration
 	markedDownAt time.Time // when the key last passed that test
 }
 
 // AddOwn adds the newest outlook to the node's report.
-func (w *OutlookWatch) AddOwn(own *op.Own) { own.Ceph = w.newest.Load() }
+func (w *OutlookWatch) AddOwn(own *api.Own) { own.Ceph = w.newest.Load() }
 
 // Run returns when ctx is cancelled.
 func (w *OutlookWatch) Run(ctx context.Context) {
@@ -75,7 +75,7 @@ func (w *OutlookWatch) update(ctx context.Context, state *core.State) {
 		w.markedDownAt = clock.Now(ctx)
 	}
 	survey.Access.MarksDown = survey.Access.MarksDown || isTried
-	found := op.Ceph{Survey: survey}
+	found := api.Ceph{Survey: survey}
 	if err != nil {
 		found.Problem = err.Error()
 	}
@@ -92,7 +92,7 @@ func (w *OutlookWatch) update(ctx context.Context, state *core.State) {
 	}
 }
 
-func longestInterval(o *op.CephOutlook) time.Duration {
+func longestInterval(o *api.CephOutlook) time.Duration {
 	if o.Problem == "" && len(o.Recoveries) == 0 {
 		return remoteOutlookInterval
 	}
@@ -100,9 +100,9 @@ func longestInterval(o *op.CephOutlook) time.Duration {
 }
 
 // NewCephOutlook returns the outlook for a survey that began at the given time.
-func NewCephOutlook(spec core.Spec, found op.Ceph, at core.Time) *op.CephOutlook {
+func NewCephOutlook(spec core.Spec, found api.Ceph, at core.Time) *api.CephOutlook {
 	const maxProblem = 300
-	o := &op.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{}, Problem: core.Truncate(found.Problem, maxProblem), At: at}
+	o := &api.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{}, Problem: core.Truncate(found.Problem, maxProblem), At: at}
 	for _, machine := range spec.Machines() {
 		if monitors, osds := found.Survey.Layout.CountOn(machine); monitors+osds > 0 {
 			recovery := found.Survey.Recovery(machine)

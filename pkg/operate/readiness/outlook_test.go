@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // silentCeph counts the requests that time out.
@@ -37,7 +37,7 @@ func TestOnlyTheHolderReportsAnOutlook(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 			defer cancel()
 			watch.Run(ctx)
-			var own op.Own
+			var own api.Own
 			watch.AddOwn(&own)
 			requests := cluster.requests.Load()
 			if !isHolder && (own.Ceph != nil || requests > 0) {

@@ -5,10 +5,10 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // failingConnection fails each request with the code that the volume's image or LUN has as its name.
@@ -39,15 +39,15 @@ func TestDoctorNamesPrerequisites(t *testing.T) {
 	e.fencing("a")
 	e.daemon("a")
 
-	got := map[string]op.Prerequisite{}
+	got := map[string]api.Prerequisite{}
 	for _, check := range e.checks {
 		if check.Needs != "" {
 			got[check.What] = check.Needs
 		}
 	}
-	want := map[string]op.Prerequisite{
-		"BMC": op.NeedsOtherNode, "fence for new": op.NeedsOtherNode, "fence for refused": op.NeedsOtherNode, "fence for lun": op.NeedsOtherNode,
-		"storage of new": op.NeedsImage,
+	want := map[string]api.Prerequisite{
+		"BMC": api.NeedsOtherNode, "fence for new": api.NeedsOtherNode, "fence for refused": api.NeedsOtherNode, "fence for lun": api.NeedsOtherNode,
+		"storage of new": api.NeedsImage,
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

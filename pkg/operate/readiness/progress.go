@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 )
 
 type progressKey struct{}
@@ -18,7 +18,7 @@ type progress struct {
 	send  func(any) error // nil: nobody listens any more
 }
 
-// WithProgress returns a context with which each check sends an op.Progress when it finishes. After stop the
+// WithProgress returns a context with which each check sends an api.Progress when it finishes. After stop the
 // checks send nothing.
 func WithProgress(ctx context.Context, send func(any) error) (_ context.Context, stop func()) {
 	p := &progress{began: time.Now(), send: send}
@@ -42,6 +42,6 @@ func ended(ctx context.Context, what, problem string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.send != nil {
-		_ = p.send(op.Progress{After: time.Since(p.began), Text: text}) // an error means that the caller has gone
+		_ = p.send(api.Progress{After: time.Since(p.began), Text: text}) // an error means that the caller has gone
 	}
 }

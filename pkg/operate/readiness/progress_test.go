@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestProgress: who asks for checks hears of each node when it has answered, or why it has not.
@@ -19,8 +19,8 @@ func TestProgress(t *testing.T) {
 			State: func() core.State {
 				return core.State{Nodes: map[core.NodeName]core.Node{"n1": {Name: "n1"}, "n2": {Name: "n2"}, "n3": {Name: "n3"}}}
 			},
-			Facts: func(context.Context) op.Facts {
-				return op.Facts{BMC: map[core.NodeName]string{}, View: core.View{Nodes: map[core.NodeName]core.NodeView{}}}
+			Facts: func(context.Context) api.Facts {
+				return api.Facts{BMC: map[core.NodeName]string{}, View: core.View{Nodes: map[core.NodeName]core.NodeView{}}}
 			},
 			Call: func(ctx context.Context, member core.NodeName, _ string, _, _ any) error {
 				switch member {
@@ -33,13 +33,13 @@ func TestProgress(t *testing.T) {
 				return nil
 			},
 		}
-		var got []op.Progress
+		var got []api.Progress
 		ctx, stop := WithProgress(t.Context(), func(v any) error {
-			got = append(got, v.(op.Progress))
+			got = append(got, v.(api.Progress))
 			return nil
 		})
 		c.FenceCheck(ctx)
-		if want := []op.Progress{
+		if want := []api.Progress{
 			{After: 0, Text: "n1 is checked"},
 			{After: 5 * time.Second, Text: "n2 is checked"},
 			{After: findingsTimeout, Text: "n3 can't be checked: no answer"},

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // stuck is a cluster whose holder has been lost with its BMC for a minute.
-func stuck() op.Snapshot {
+func stuck() api.Snapshot {
 	s := reporttest.Lost()
 	s.Facts.Now = reporttest.At(900)
 	s.State.Fences[0].Ordered, s.State.Requests = reporttest.At(843), nil
@@ -27,7 +27,7 @@ func stuck() op.Snapshot {
 }
 
 // large has 15 nodes, of which five have lost power, and 100 hosts whose BMCs do not answer.
-func large() op.Snapshot {
+func large() api.Snapshot {
 	s := reporttest.Healthy()
 	for i := range 12 {
 		name := core.NodeName(fmt.Sprint("n", i+1))
@@ -49,7 +49,7 @@ func large() op.Snapshot {
 }
 
 // muted returns the cluster with a mute that has begun a minute ago, and lasts for a day.
-func muted(t *testing.T, s op.Snapshot, id string) op.Snapshot {
+func muted(t *testing.T, s api.Snapshot, id string) api.Snapshot {
 	t.Helper()
 	put, err := diagnosis.MuteTable.Put(&s.State, id, diagnosis.StoredMute{For: 24 * time.Hour, By: "anna (web page) on b"})
 	if err != nil {
@@ -60,7 +60,7 @@ func muted(t *testing.T, s op.Snapshot, id string) op.Snapshot {
 	return s
 }
 
-func summary(s op.Snapshot) string {
+func summary(s api.Snapshot) string {
 	var lines []string
 	for _, c := range diagnosis.NewStatus(s, nil).Cards {
 		lines = append(lines, fmt.Sprintf("%s wait=%t %s %q", c.ID, c.Wait, c.Title, c.Steps))
@@ -68,7 +68,7 @@ func summary(s op.Snapshot) string {
 	return strings.Join(lines, "\n")
 }
 
-func ordered(by string) op.Snapshot {
+func ordered(by string) api.Snapshot {
 	s := reporttest.Healthy()
 	s.Facts.Now = reporttest.At(900)
 	front := s.State.Services["front"]
@@ -85,7 +85,7 @@ func TestCards(t *testing.T) {
 	suspect.Facts.View.Nodes["a"] = core.NodeView{Live: core.LiveSuspect, Silent: 1500 * time.Millisecond}
 	drained.State.Nodes["w"] = core.Node{Name: "w", State: core.NodeOnline, BootID: "boot/w", Standby: true}
 	for name, c := range map[string]struct {
-		cluster op.Snapshot
+		cluster api.Snapshot
 		want    string
 	}{
 		"a failover that a person ordered": {ordered("root on b"), "fence/a wait=true Failover requested by root []"},
@@ -104,7 +104,7 @@ func TestCards(t *testing.T) {
 
 // TestEachProblemHasOneCard: no problem is lost in the grouping, and no two cards have one ID.
 func TestEachProblemHasOneCard(t *testing.T) {
-	for i, snapshot := range []op.Snapshot{stuck(), large(), isolated(), unfenceable(), hanging(), poolFull(), fullVolume(), withHosts()} {
+	for i, snapshot := range []api.Snapshot{stuck(), large(), isolated(), unfenceable(), hanging(), poolFull(), fullVolume(), withHosts()} {
 		s, cards := diagnosis.NewStatus(snapshot, nil), map[string]int{}
 		for _, c := range s.Cards {
 			cards[c.ID] += max(len(c.Details), 1)
@@ -139,7 +139,7 @@ func TestLostServiceCountsFromTheLoss(t *testing.T) {
 func TestBMCThatOthersHaveNotTried(t *testing.T) {
 	for lasts, want := range map[time.Duration]string{20 * time.Second: "Not tried yet by the others", 2 * time.Minute: "but other nodes can"} {
 		s := unfenceable()
-		s.Facts.Own = map[core.NodeName]op.Own{"w": {BMCFailing: map[core.NodeName]time.Duration{"a": lasts}}}
+		s.Facts.Own = map[core.NodeName]api.Own{"w": {BMCFailing: map[core.NodeName]time.Duration{"a": lasts}}}
 		if got := diagnosis.NewStatus(s, nil); !hasProblem(got, "node a", want) {
 			t.Errorf("after %s: %+v", lasts, got.Problems)
 		}
@@ -150,7 +150,7 @@ func TestMute(t *testing.T) {
 	ended := muted(t, withHosts(), "bmc/kvm9")
 	ended.Facts.Now = ended.Facts.Now.Add(24 * time.Hour)
 	for name, c := range map[string]struct {
-		cluster op.Snapshot
+		cluster api.Snapshot
 		want    bool
 	}{
 		"its ID": {muted(t, withHosts(), "bmc/kvm9"), true}, "its kind": {muted(t, withHosts(), "bmc"), true}, "another one": {muted(t, withHosts(), "bmc/kvm8"), false},
@@ -180,7 +180,7 @@ func TestMuteOfCriticalCard(t *testing.T) {
 	} {
 		snapshot := reporttest.Healthy()
 		snapshot.State.Tables = map[core.TableName]map[string]core.Row{diagnosis.MuteTable.Name: {c.id: {Value: c.row, At: snapshot.Facts.Now}}}
-		feature := diagnosis.Feature{Problems: func(_ op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+		feature := diagnosis.Feature{Problems: func(_ api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
 			list.Add(diagnosis.RankServiceDown, c.problems...)
 		}}
 		card, _ := diagnosis.NewStatus(snapshot, []diagnosis.Feature{feature}).Card("guests/k1")

@@ -6,15 +6,15 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // withFindings returns a feature that reports some findings.
 func withFindings(rank diagnosis.Rank, findings ...diagnosis.Finding) []diagnosis.Feature {
-	return []diagnosis.Feature{{Problems: func(_ op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+	return []diagnosis.Feature{{Problems: func(_ api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
 		for _, f := range findings {
 			list.Report(rank, f)
 		}
@@ -22,7 +22,7 @@ func withFindings(rank diagnosis.Rank, findings ...diagnosis.Finding) []diagnosi
 }
 
 // withoutB returns a healthy cluster whose node b, which runs no service, is silent.
-func withoutB() op.Snapshot {
+func withoutB() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	b := snapshot.State.Nodes["b"]
 	b.State, b.Reason = core.NodeDown, "silent for 3.1s on every link"

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -29,7 +29,7 @@ func TestCertificateProblems(t *testing.T) {
 		"the CA's ends":  {now.Add(1000 * day), now.Add(day), "cluster", "the certificate of its CA expires on "},
 		"the CA's ended": {now.Add(1000 * day), now.Add(-day), "cluster", "no node can join or be replaced"},
 	} {
-		snapshot.Facts.Own = map[core.NodeName]op.Own{"b": {Certificate: op.Validity{Node: row.node, CA: row.ca}}}
+		snapshot.Facts.Own = map[core.NodeName]api.Own{"b": {Certificate: api.Validity{Node: row.node, CA: row.ca}}}
 		status := diagnosis.NewStatus(snapshot, nil)
 		var found []diagnosis.Problem
 		for _, p := range status.Problems {

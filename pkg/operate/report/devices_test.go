@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func TestWarningOfAFenceDeviceIsShown(t *testing.T) {
@@ -19,7 +19,7 @@ func TestWarningOfAFenceDeviceIsShown(t *testing.T) {
 			machine: {Verified: true, Warning: core.DeviceWarning{Text: "sluggish", Next: "replace it"}},
 		}
 		var check bytes.Buffer
-		if err := FenceCheckText(&check, diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil), terminal.Style{}); err != nil {
+		if err := FenceCheckText(&check, diagnosis.NewFenceCheck(api.FenceCheck{Look: snapshot}, nil), terminal.Style{}); err != nil {
 			t.Fatal(err)
 		}
 		for what, text := range map[string]string{"fence check": check.String(), "status": fmt.Sprint(diagnosis.NewStatus(snapshot, nil).Problems)} {

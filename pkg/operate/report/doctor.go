@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // DoctorReport is the output of `keepone doctor -o json`.
@@ -31,23 +31,23 @@ type Check struct {
 const toleranceCheck = "loss of a machine"
 
 // ToleranceChecks returns the verdict of a status as lines of `keepone doctor`. An unknown verdict fails the check.
-func ToleranceChecks(t diagnosis.Tolerance) []op.Check {
+func ToleranceChecks(t diagnosis.Tolerance) []api.Check {
 	if t.Answer != diagnosis.ToleranceNo {
-		return []op.Check{{What: toleranceCheck, OK: t.Answer == diagnosis.ToleranceYes, Text: t.Text(), Needs: op.NeedsOtherNode}}
+		return []api.Check{{What: toleranceCheck, OK: t.Answer == diagnosis.ToleranceYes, Text: t.Text(), Needs: api.NeedsOtherNode}}
 	}
-	var checks []op.Check
+	var checks []api.Check
 	for _, gap := range t.Gaps {
 		text := gap.Reason + ". " + terminal.Capitalize(gap.Advice)
 		if len(gap.Machines) > 0 {
 			text = "without " + terminal.Names(gap.Machines, "or") + ": " + text
 		}
-		checks = append(checks, op.Check{What: toleranceCheck, Text: text, Needs: op.NeedsOtherNode})
+		checks = append(checks, api.Check{What: toleranceCheck, Text: text, Needs: api.NeedsOtherNode})
 	}
 	return checks
 }
 
 // NewDoctorReport returns the report for a daemon's response.
-func NewDoctorReport(d op.Doctor) DoctorReport {
+func NewDoctorReport(d api.Doctor) DoctorReport {
 	r := DoctorReport{Schema: diagnosis.Schema, Checks: []Check{}}
 	for _, check := range d.Checks {
 		r.Checks = append(r.Checks, Check{string(check.Node), check.What, check.OK, check.Text, check.Note})

@@ -5,20 +5,20 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // PrepareDrill returns the plan for a drill, based on a daemon's snapshot.
-func PrepareDrill(snapshot op.Snapshot, features []diagnosis.Feature, d whatif.Drill) (whatif.DrillPlan, error) {
+func PrepareDrill(snapshot api.Snapshot, features []diagnosis.Feature, d whatif.Drill) (whatif.DrillPlan, error) {
 	d.ManagerExcludes = diagnosis.ExcludedNodes(snapshot, features)
 	d.Manager = snapshot.Facts.Forecast
 	return whatif.PlanDrill(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, d)
 }
 
 // DrillText returns a description of what a drill will do.
-func DrillText(snapshot op.Snapshot, plan whatif.DrillPlan) string {
+func DrillText(snapshot api.Snapshot, plan whatif.DrillPlan) string {
 	node := plan.Node
 	text := fmt.Sprintf("%s will be powered off with everything that runs on it, virtual machines too, and then powered on again.", plan.Node)
 	moved := false
@@ -61,7 +61,7 @@ func expectedDowntime(t core.Timing, plan whatif.DrillPlan, p core.Phases) time.
 }
 
 // DrillTimes returns a sentence about where a service responds now, and how long its failover took.
-func DrillTimes(snapshot op.Snapshot, service core.ServiceName) string {
+func DrillTimes(snapshot api.Snapshot, service core.ServiceName) string {
 	events := NewHistory(snapshot.State.History, service, 0).Events
 	for i := len(events) - 1; i >= 0; i-- {
 		if e := events[i]; e.Phases != nil && e.To != "" {

@@ -6,28 +6,28 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 func TestChangedCertificateIsAProblemWithItsStep(t *testing.T) {
 	const cause = "its certificate has changed"
-	for name, fail := range map[string]func(*op.Snapshot){
-		"for one node": func(s *op.Snapshot) { s.Facts.View.Nodes["a"].Report.BMCs = map[core.NodeName]string{"b": cause} },
-		"for all nodes": func(s *op.Snapshot) {
+	for name, fail := range map[string]func(*api.Snapshot){
+		"for one node": func(s *api.Snapshot) { s.Facts.View.Nodes["a"].Report.BMCs = map[core.NodeName]string{"b": cause} },
+		"for all nodes": func(s *api.Snapshot) {
 			for _, node := range s.Facts.View.Nodes {
 				node.Report.BMCs = map[core.NodeName]string{"b": cause}
 			}
 		},
-		"of one of several devices": func(s *op.Snapshot) {
+		"of one of several devices": func(s *api.Snapshot) {
 			s.Facts.View.Nodes["a"].Report.BMCIdentities = map[core.NodeName]core.Identity{"b": {Degraded: cause}}
 		},
 	} {
 		snapshot := reporttest.Healthy()
 		fail(&snapshot)
 		own := snapshot.Facts.Own["a"]
-		own.ChangedCertificates = []op.ChangedCertificate{{Device: "fence_redfish 10.0.9.2", Machines: []core.NodeName{"b"}}}
+		own.ChangedCertificates = []api.ChangedCertificate{{Device: "fence_redfish 10.0.9.2", Machines: []core.NodeName{"b"}}}
 		snapshot.Facts.Own["a"] = own
 		problems := fmt.Sprint(diagnosis.NewStatus(snapshot, nil).Problems)
 		if !strings.Contains(problems, cause) || !strings.Contains(problems, "`keepone fence accept-certificate`") {

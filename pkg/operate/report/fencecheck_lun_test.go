@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -16,7 +16,7 @@ func TestFenceCheckOfTargetWithoutProof(t *testing.T) {
 		s.State.Spec.Services[0].Volume.LUN = core.LUNPrefix + "1"
 		s.Facts.View.Nodes["b"].Report.Ready["front"] = core.Ready{OK: true, CanCutOff: canCutOff}
 		listed := false
-		for _, node := range diagnosis.NewFenceCheck(op.FenceCheck{Look: s}, nil).Nodes {
+		for _, node := range diagnosis.NewFenceCheck(api.FenceCheck{Look: s}, nil).Nodes {
 			for _, by := range node.Results {
 				listed = listed || len(by.Storage) > 0
 			}

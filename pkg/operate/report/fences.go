@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Fences is the output of `keepone fence list -o json`, oldest first. The output of `fence show` contains one
@@ -80,7 +80,7 @@ type fenceLister struct {
 }
 
 // NewFences returns the fences of a state.
-func NewFences(snapshot op.Snapshot) Fences {
+func NewFences(snapshot api.Snapshot) Fences {
 	b := fenceLister{state: snapshot.State, clock: diagnosis.NewWallClock(snapshot.State.History)}
 	out := Fences{Schema: diagnosis.Schema, Fences: []Fence{}}
 	for _, f := range b.state.Fences {

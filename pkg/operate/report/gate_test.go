@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // restartingVMs returns a cluster on which `keepone opennebula setup` has run.
-func restartingVMs() op.Snapshot {
+func restartingVMs() api.Snapshot {
 	s := reporttest.Healthy()
 	s.State.Level = core.LevelPatience
 	s.State.Tables = map[core.TableName]map[string]core.Row{core.TableOpenNebulaSetups: {"front": {Value: "{}"}}}

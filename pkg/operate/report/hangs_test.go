@@ -1,13 +1,13 @@
 package report
 
 import (
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // hanging is a cluster whose holder answers, but does not complete a stop.
-func hanging() op.Snapshot {
+func hanging() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	s := &snapshot.State
 	s.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff}

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
@@ -16,7 +16,7 @@ import (
 var banned = whatif.Placement{Cause: "the constraint ban keeps it off b", Remedy: "`pcs constraint delete ban`"}
 
 // underPacemaker returns a cluster with the service on a, whose scheduler gives a placement for the loss of one node.
-func underPacemaker(lost core.NodeName, p whatif.Placement) op.Snapshot {
+func underPacemaker(lost core.NodeName, p whatif.Placement) api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.State.Spec.Manager = core.ManagerPacemaker
 	snapshot.Facts.Forecast = &whatif.ManagerForecast{Losses: map[core.NodeName]whatif.ManagerLoss{lost: {Services: whatif.Placements{"front": p}}}}

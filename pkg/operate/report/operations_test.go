@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestOperations: status shows who has requested what runs on a service, and leaves out the parts of an operation.
@@ -18,14 +18,14 @@ func TestOperations(t *testing.T) {
 	running := func(kind core.OperationKind, by string) core.Operation {
 		return core.Operation{Kind: kind, Service: "one", Node: "n3", By: by, Token: string(kind), Began: now - core.Time(10*time.Minute), Renewed: now}
 	}
-	s := diagnosis.NewStatus(op.Snapshot{
+	s := diagnosis.NewStatus(api.Snapshot{
 		State: core.State{
 			Now: now, Spec: core.Spec{Cluster: "garage", Services: []core.ServiceSpec{{Name: "one"}}}, Nodes: map[core.NodeName]core.Node{"n3": {}},
 			Services:   map[core.ServiceName]core.Service{"one": {Name: "one"}},
 			Operations: []core.Operation{running(core.OperationBackup, "root on n1"), running(core.OperationSnapshot, "")},
 			History:    []core.Event{{At: now, Wall: at}},
 		},
-		Facts: op.Facts{At: at, Now: now},
+		Facts: api.Facts{At: at, Now: now},
 	}, nil)
 	var text strings.Builder
 	if err := StatusText(&text, s, terminal.Style{Now: at}); err != nil {

@@ -5,17 +5,17 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func TestStatusOfAPausedService(t *testing.T) {
-	for name, change := range map[string]func(*op.Facts){
-		"on the holder": func(f *op.Facts) {
-			f.Guarded = map[core.ServiceName]op.Guarded{"front": {Epoch: 7, Paused: true, Lease: -time.Minute}}
+	for name, change := range map[string]func(*api.Facts){
+		"on the holder": func(f *api.Facts) {
+			f.Guarded = map[core.ServiceName]api.Guarded{"front": {Epoch: 7, Paused: true, Lease: -time.Minute}}
 		},
-		"on another node": func(f *op.Facts) {
-			f.Own = map[core.NodeName]op.Own{f.Self: {Paused: []core.ServiceName{"front"}}}
+		"on another node": func(f *api.Facts) {
+			f.Own = map[core.NodeName]api.Own{f.Self: {Paused: []core.ServiceName{"front"}}}
 			f.Self = "another"
 		},
 	} {

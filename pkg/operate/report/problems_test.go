@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // TestServiceDownProblems: the status says that a service is down, and what starts it again.
 func TestServiceDownProblems(t *testing.T) {
-	maintained := func(change func(s *core.State)) op.Snapshot {
+	maintained := func(change func(s *core.State)) api.Snapshot {
 		snapshot := reporttest.Healthy()
 		snapshot.State.Maintenance.On = true
 		change(&snapshot.State)
@@ -25,7 +25,7 @@ func TestServiceDownProblems(t *testing.T) {
 		s.Nodes[name] = node
 	}
 	for name, row := range map[string]struct {
-		snapshot          op.Snapshot
+		snapshot          api.Snapshot
 		state, text, next string // text: empty if the service has no problem
 	}{
 		"well":                 {reporttest.Healthy(), diagnosis.StateRunning, "", ""},
@@ -37,7 +37,7 @@ func TestServiceDownProblems(t *testing.T) {
 			s.Services["front"] = core.Service{Name: "front", Epoch: 7, Stopped: true}
 		}), diagnosis.StateStopped, "", ""},
 		"maintenance, its holder is lost": {maintained(func(s *core.State) { setState(s, "a", core.NodeDown) }), diagnosis.StateLost, "a is down", "when your work allows it: `keepone maintenance off`"},
-		"the other one was drained": {func() op.Snapshot {
+		"the other one was drained": {func() api.Snapshot {
 			snapshot := reporttest.Healthy()
 			b := snapshot.State.Nodes["b"]
 			b.Standby = true

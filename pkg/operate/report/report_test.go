@@ -12,9 +12,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/whatif"
@@ -57,7 +57,7 @@ func TestLostNodeWithADeadBMCIsPoweredOffByHand(t *testing.T) {
 
 // fenced has five fences: confirmed by storage only, confirmed without an order, obsolete, of a
 // whole node that is still on, and open because a proof is missing.
-func fenced() op.Snapshot {
+func fenced() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	s := &snapshot.State
 	s.Spec.Services = append(s.Spec.Services, core.ServiceSpec{
@@ -101,7 +101,7 @@ func fenced() op.Snapshot {
 // unfenceable is a healthy cluster in which b can't be fenced: its BMC's password is wrong, and a's
 // key may not cut off storage. w can't reach a's BMC, but b can. The identity of that BMC is not
 // checked.
-func unfenceable() op.Snapshot {
+func unfenceable() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.State.Spec.Fencing.FenceableOnly = true
 	const expired = "login refused: check the BMC's user and password"
@@ -120,16 +120,16 @@ func unfenceable() op.Snapshot {
 }
 
 // checked is the result of a fence check in which w did not answer.
-func checked() op.FenceCheck {
+func checked() api.FenceCheck {
 	snapshot := unfenceable()
 	w := snapshot.Facts.View.Nodes["w"]
 	w.Report = nil
 	snapshot.Facts.View.Nodes["w"] = w
-	return op.FenceCheck{Look: snapshot, Silent: map[core.NodeName]string{"w": "call w: no answer within 9s"}}
+	return api.FenceCheck{Look: snapshot, Silent: map[core.NodeName]string{"w": "call w: no answer within 9s"}}
 }
 
 // fullVolume is the same cluster with a full volume. b's daemon sends no report.
-func fullVolume() op.Snapshot {
+func fullVolume() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	a, b := snapshot.Facts.View.Nodes["a"], snapshot.Facts.View.Nodes["b"]
 	a.Report = &core.Report{DocumentDigest: "d1", Ready: map[core.ServiceName]core.Ready{"front": {Reason: "the volume of front is full: free space in its container, or `keepone volume grow front --size +10G`"}}}
@@ -140,7 +140,7 @@ func fullVolume() op.Snapshot {
 
 // withHosts is the healthy cluster with three hosts that do not run keepone. kvm7 is fenced, kvm8 was
 // fenced and is on again, and no node can use the BMC of kvm9.
-func withHosts() op.Snapshot {
+func withHosts() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	for _, name := range []core.NodeName{"kvm7", "kvm8", "kvm9"} {
 		snapshot.State.Spec.Hosts = append(snapshot.State.Spec.Hosts, core.HostSpec{Name: name, HostName: string(name) + ".example.org", BMC: &core.BMCSpec{}})
@@ -162,7 +162,7 @@ func withHosts() op.Snapshot {
 }
 
 // poolFull is the healthy cluster with a full Ceph pool.
-func poolFull() op.Snapshot {
+func poolFull() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	for _, name := range []core.NodeName{"a", "b"} {
 		snapshot.Facts.View.Nodes[name].Report.Ready = map[core.ServiceName]core.Ready{"front": {Reason: "pool rbd is full or at its quota, and Ceph lets each write wait: free space or raise the quota, see `ceph df`"}}
@@ -171,14 +171,14 @@ func poolFull() op.Snapshot {
 }
 
 // isolated is what a sees if no other node answers.
-func isolated() op.Snapshot {
+func isolated() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.Facts.Quorum, snapshot.Facts.Leader, snapshot.Facts.FromFollower = false, "", true
 	snapshot.Facts.View.Self = "a"
 	for _, name := range []core.NodeName{"b", "w"} {
 		snapshot.Facts.View.Nodes[name] = core.NodeView{Silent: time.Minute}
 	}
-	snapshot.Facts.Own = map[core.NodeName]op.Own{snapshot.Facts.Self: {Runs: map[core.ServiceName]core.RunState{"front": core.RunStopped}}}
+	snapshot.Facts.Own = map[core.NodeName]api.Own{snapshot.Facts.Self: {Runs: map[core.ServiceName]core.RunState{"front": core.RunStopped}}}
 	return snapshot
 }
 
@@ -204,7 +204,7 @@ func events() []core.Event {
 }
 
 // withHistory is a cluster with timing and a history, for what-if.
-func withHistory() op.Snapshot {
+func withHistory() api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.State.Spec.Timing = core.Timing{
 		Suspect: time.Second, Lease: 3 * time.Second, LeaseMargin: 300 * time.Millisecond, Down: 3 * time.Second,
@@ -221,7 +221,7 @@ func withHistory() op.Snapshot {
 }
 
 // standby is the same without a candidate.
-func standby() op.Snapshot {
+func standby() api.Snapshot {
 	snapshot := withHistory()
 	b := snapshot.State.Nodes["b"]
 	b.Standby = true
@@ -230,7 +230,7 @@ func standby() op.Snapshot {
 }
 
 // cached is a service whose volume has a cache. A problem means that the cache is not used.
-func cached(problem string) op.Snapshot {
+func cached(problem string) api.Snapshot {
 	snapshot := reporttest.Healthy()
 	holder := snapshot.Facts.View.Nodes["a"]
 	report := *holder.Report
@@ -251,7 +251,7 @@ func TestGolden(t *testing.T) {
 	}
 	// the node also runs a monitor and an OSD of Ceph
 	shared := ceph.Recovery{Lost: []string{"mon.a", "osd.0"}, Alone: 30 * time.Second, Helped: 5 * time.Second}
-	whatIf := func(snapshot op.Snapshot, q whatif.Loss) WhatIf {
+	whatIf := func(snapshot api.Snapshot, q whatif.Loss) WhatIf {
 		a, err := NewWhatIf(snapshot, nil, q)
 		if err != nil {
 			t.Fatal(err)
@@ -261,7 +261,7 @@ func TestGolden(t *testing.T) {
 	ifText := func(a WhatIf) func(*bytes.Buffer) error {
 		return func(b *bytes.Buffer) error { return WhatIfText(b, a, style) }
 	}
-	text := func(snapshot op.Snapshot) func(*bytes.Buffer) error {
+	text := func(snapshot api.Snapshot) func(*bytes.Buffer) error {
 		return func(b *bytes.Buffer) error {
 			_, err := b.WriteString(reporttest.Text(t, StatusText, diagnosis.NewStatus(snapshot, nil)))
 			return err
@@ -269,7 +269,7 @@ func TestGolden(t *testing.T) {
 	}
 	for name, render := range map[string]func(*bytes.Buffer) error{
 		"status-well.txt": text(reporttest.Healthy()), "status-lost.txt": text(reporttest.Lost()), "status-alone.txt": text(isolated()),
-		"status-empty.txt":        text(op.Snapshot{}),
+		"status-empty.txt":        text(api.Snapshot{}),
 		"status-cache.txt":        text(cached("")),
 		"status-no-cache.txt":     text(cached("its disk has failed")),
 		"status-cache.json":       asJSON(diagnosis.NewStatus(cached(""), nil).Services),
@@ -292,10 +292,10 @@ func TestGolden(t *testing.T) {
 				snapshot.Facts.View.Nodes[by].Report.BMCs["kvm9"] = "login refused: check the BMC's user and password"
 			}
 			snapshot.Facts.View.Nodes["a"].Report.BMCIdentities = map[core.NodeName]core.Identity{"kvm7": {GUID: "4c4c4544004a3310804bb4c04f565931"}}
-			return FenceCheckText(b, diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil), style)
+			return FenceCheckText(b, diagnosis.NewFenceCheck(api.FenceCheck{Look: snapshot}, nil), style)
 		},
 		"fence-check-well.txt": func(b *bytes.Buffer) error {
-			return FenceCheckText(b, diagnosis.NewFenceCheck(op.FenceCheck{Look: reporttest.Healthy()}, nil), style)
+			return FenceCheckText(b, diagnosis.NewFenceCheck(api.FenceCheck{Look: reporttest.Healthy()}, nil), style)
 		},
 		"what-if.txt":          ifText(whatIf(withHistory(), whatif.Loss{Node: "a"})),
 		"what-if-bmc-dead.txt": ifText(whatIf(withHistory(), whatif.Loss{Node: "a", BMCDead: true})),

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
@@ -24,18 +24,18 @@ func hasProblem(s diagnosis.Status, about, words string) bool {
 // also before its agent reports it.
 func TestServiceStoppedByGuard(t *testing.T) {
 	for name, c := range map[string]struct {
-		guard op.Guarded
+		guard api.Guarded
 		want  string
 	}{
-		"it runs":              {op.Guarded{Epoch: 7, Attempt: 1, Lease: time.Second}, diagnosis.StateRunning},
-		"its guard stopped it": {op.Guarded{Epoch: 7, Attempt: 1, Stopped: true, Lease: -12 * time.Second}, diagnosis.StateWaiting},
-		"an earlier run":       {op.Guarded{Epoch: 6, Attempt: 1, Stopped: true, Lease: -time.Hour}, diagnosis.StateRunning},
-		"an earlier attempt":   {op.Guarded{Epoch: 7, Stopped: true, Lease: -time.Hour}, diagnosis.StateRunning},
+		"it runs":              {api.Guarded{Epoch: 7, Attempt: 1, Lease: time.Second}, diagnosis.StateRunning},
+		"its guard stopped it": {api.Guarded{Epoch: 7, Attempt: 1, Stopped: true, Lease: -12 * time.Second}, diagnosis.StateWaiting},
+		"an earlier run":       {api.Guarded{Epoch: 6, Attempt: 1, Stopped: true, Lease: -time.Hour}, diagnosis.StateRunning},
+		"an earlier attempt":   {api.Guarded{Epoch: 7, Stopped: true, Lease: -time.Hour}, diagnosis.StateRunning},
 	} {
 		snapshot := isolated()
 		snapshot.State.Services["front"].Grant.Run = 1
-		snapshot.Facts.Own = map[core.NodeName]op.Own{snapshot.Facts.Self: {Runs: map[core.ServiceName]core.RunState{"front": core.RunRunning}}}
-		snapshot.Facts.Guarded = map[core.ServiceName]op.Guarded{"front": c.guard}
+		snapshot.Facts.Own = map[core.NodeName]api.Own{snapshot.Facts.Self: {Runs: map[core.ServiceName]core.RunState{"front": core.RunRunning}}}
+		snapshot.Facts.Guarded = map[core.ServiceName]api.Guarded{"front": c.guard}
 		s := diagnosis.NewStatus(snapshot, nil)
 		if got := s.Services[0]; got.State != c.want {
 			t.Errorf("%s: %s (%s)", name, got.State, got.Reason)
@@ -65,7 +65,7 @@ func TestStatusWhileStarting(t *testing.T) {
 // TestRestartedDaemonWithoutLeader: a service of which nothing is left on the node does not count
 // as running.
 func TestRestartedDaemonWithoutLeader(t *testing.T) {
-	for want, guard := range map[string]map[core.ServiceName]op.Guarded{diagnosis.StateWaiting: {}, diagnosis.StateRunning: nil} {
+	for want, guard := range map[string]map[core.ServiceName]api.Guarded{diagnosis.StateWaiting: {}, diagnosis.StateRunning: nil} {
 		snapshot := isolated()
 		snapshot.Facts.Own, snapshot.Facts.Guarded = nil, guard
 		if got := diagnosis.NewStatus(snapshot, nil).Services[0]; got.State != want {
@@ -100,7 +100,7 @@ func TestLinkAddressMismatch(t *testing.T) {
 		"an older one is silent": {nil, 2, ""},
 	} {
 		snapshot := reporttest.Healthy()
-		snapshot.Facts.Own = map[core.NodeName]op.Own{"a": {Links: c.uses}}
+		snapshot.Facts.Own = map[core.NodeName]api.Own{"a": {Links: c.uses}}
 		s := diagnosis.NewStatus(snapshot, nil)
 		if got := s.Nodes[0].LinksText(); got[:1] != string(rune('0'+c.up)) {
 			t.Errorf("%s: %s are up", name, got)
@@ -205,7 +205,7 @@ func TestSharedGUID(t *testing.T) {
 			t.Errorf("%s: %+v", name, diagnosis.NewStatus(snapshot, nil).Problems)
 		}
 		var b bytes.Buffer
-		if err := FenceCheckText(&b, diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil), terminal.Style{Width: 400}); err != nil || !strings.Contains(b.String(), c.want) {
+		if err := FenceCheckText(&b, diagnosis.NewFenceCheck(api.FenceCheck{Look: snapshot}, nil), terminal.Style{Width: 400}); err != nil || !strings.Contains(b.String(), c.want) {
 			t.Errorf("%s: %v\n%s", name, err, b.String())
 		}
 	}
@@ -267,13 +267,13 @@ func TestExplainOutage(t *testing.T) {
 
 func TestBMCNotTried(t *testing.T) {
 	for name, tried := range map[string]map[core.NodeName]string{"not tried": nil, "ready": {"n1": ""}} {
-		snapshot := op.Snapshot{
+		snapshot := api.Snapshot{
 			State: core.State{
 				Cluster: "test",
 				Spec:    core.Spec{Cluster: "test", Nodes: []core.NodeSpec{{Name: "n1", BMC: &core.BMCSpec{GUID: "x"}}, {Name: "n2"}}},
 				Nodes:   map[core.NodeName]core.Node{"n1": {Name: "n1", State: core.NodeOnline}, "n2": {Name: "n2", State: core.NodeOnline}},
 			},
-			Facts: op.Facts{Self: "n2", Leader: "n2", Quorum: true, View: core.View{Self: "n2", Nodes: map[core.NodeName]core.NodeView{
+			Facts: api.Facts{Self: "n2", Leader: "n2", Quorum: true, View: core.View{Self: "n2", Nodes: map[core.NodeName]core.NodeView{
 				"n1": {Live: core.LiveOnline, Daemon: true},
 				"n2": {Live: core.LiveOnline, Daemon: true, Report: &core.Report{BMCs: tried}},
 			}}},

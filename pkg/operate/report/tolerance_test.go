@@ -6,41 +6,41 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
-func withoutWitness(s *op.Snapshot) {
+func withoutWitness(s *api.Snapshot) {
 	delete(s.State.Nodes, "w")
 	delete(s.Facts.View.Nodes, "w")
 	s.Facts.View.Voters = []core.NodeName{"a", "b"}
 }
 
-func withCeph(o op.CephOutlook) func(*op.Snapshot) {
-	return func(s *op.Snapshot) { s.Facts.Own["a"] = op.Own{Ceph: &o} }
+func withCeph(o api.CephOutlook) func(*api.Snapshot) {
+	return func(s *api.Snapshot) { s.Facts.Own["a"] = api.Own{Ceph: &o} }
 }
 
 func TestAllCommandsGiveOneAnswer(t *testing.T) {
 	now := reporttest.At(900)
 	backfill := map[core.NodeName]ceph.Recovery{"b": {Never: "pool rbd is backfilling"}}
 	for name, c := range map[string]struct {
-		change  func(*op.Snapshot)
+		change  func(*api.Snapshot)
 		want    diagnosis.ToleranceAnswer
 		says    string
 		problem string // its kind
 	}{
-		"healthy":                     {func(*op.Snapshot) {}, diagnosis.ToleranceYes, "would survive the loss of any one machine", ""},
+		"healthy":                     {func(*api.Snapshot) {}, diagnosis.ToleranceYes, "would survive the loss of any one machine", ""},
 		"a node has not joined":       {withoutWitness, diagnosis.ToleranceNo, "would not survive the loss of a or b", "unjoined"},
-		"a member has no vote":        {func(s *op.Snapshot) { s.Facts.View.Voters = []core.NodeName{"a", "b"} }, diagnosis.ToleranceNo, "a or b", diagnosis.KindTolerance},
-		"only the BMC counts":         {func(s *op.Snapshot) { s.State.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff} }, diagnosis.ToleranceYes, "only if its BMC", ""},
-		"Ceph needs a node":           {withCeph(op.CephOutlook{Recoveries: backfill, At: now, Expires: now}), diagnosis.ToleranceNo, "the loss of b", diagnosis.KindTolerance},
-		"Ceph was read before a boot": {withCeph(op.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{"b": {}}, Expires: now}), diagnosis.ToleranceUnknown, "not been checked", ""},
-		"Ceph was read long ago":      {withCeph(op.CephOutlook{}), diagnosis.ToleranceUnknown, "not been checked", ""},
-		"Ceph does not respond":       {withCeph(op.CephOutlook{Problem: "timeout", Expires: now}), diagnosis.ToleranceUnknown, "timeout", ""},
-		"maintenance mode":            {func(s *op.Snapshot) { s.State.Maintenance = core.Maintenance{On: true, End: 2 * now} }, diagnosis.ToleranceNo, "the loss of a", ""},
+		"a member has no vote":        {func(s *api.Snapshot) { s.Facts.View.Voters = []core.NodeName{"a", "b"} }, diagnosis.ToleranceNo, "a or b", diagnosis.KindTolerance},
+		"only the BMC counts":         {func(s *api.Snapshot) { s.State.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff} }, diagnosis.ToleranceYes, "only if its BMC", ""},
+		"Ceph needs a node":           {withCeph(api.CephOutlook{Recoveries: backfill, At: now, Expires: now}), diagnosis.ToleranceNo, "the loss of b", diagnosis.KindTolerance},
+		"Ceph was read before a boot": {withCeph(api.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{"b": {}}, Expires: now}), diagnosis.ToleranceUnknown, "not been checked", ""},
+		"Ceph was read long ago":      {withCeph(api.CephOutlook{}), diagnosis.ToleranceUnknown, "not been checked", ""},
+		"Ceph does not respond":       {withCeph(api.CephOutlook{Problem: "timeout", Expires: now}), diagnosis.ToleranceUnknown, "timeout", ""},
+		"maintenance mode":            {func(s *api.Snapshot) { s.State.Maintenance = core.Maintenance{On: true, End: 2 * now} }, diagnosis.ToleranceNo, "the loss of a", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			snapshot := reporttest.Healthy()
@@ -58,7 +58,7 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 				t.Errorf("got the problems %q, want %q", kinds, c.problem)
 			}
 			var doctor bytes.Buffer
-			examined := NewDoctorReport(op.Doctor{Checks: ToleranceChecks(status.Tolerance)})
+			examined := NewDoctorReport(api.Doctor{Checks: ToleranceChecks(status.Tolerance)})
 			if passes := examined.Bad == 0; passes != (c.want == diagnosis.ToleranceYes) {
 				t.Errorf("doctor counts %d failed checks", examined.Bad)
 			}
@@ -68,7 +68,7 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 			if isContent := strings.HasPrefix(doctor.String(), "Everything"); isContent != (c.want == diagnosis.ToleranceYes) {
 				t.Errorf("doctor says: %s", &doctor)
 			}
-			if got := diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil).Tolerance.Answer; got != c.want {
+			if got := diagnosis.NewFenceCheck(api.FenceCheck{Look: snapshot}, nil).Tolerance.Answer; got != c.want {
 				t.Errorf("the fence check says %s", got)
 			}
 		})
@@ -78,7 +78,7 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 func TestNodeThatHasNotJoinedFailsTheFenceCheckAndAlerts(t *testing.T) {
 	snapshot := reporttest.Healthy()
 	withoutWitness(&snapshot)
-	if !diagnosis.NewFenceCheck(op.FenceCheck{Look: snapshot}, nil).HasFailed() {
+	if !diagnosis.NewFenceCheck(api.FenceCheck{Look: snapshot}, nil).HasFailed() {
 		t.Error("the fence check passes")
 	}
 	var found diagnosis.Problems

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // linked is the healthy cluster with these connections of the holder a and of b to front's network.
-func linked(a, b core.Uplink) op.Snapshot {
+func linked(a, b core.Uplink) api.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.Facts.Now = reporttest.At(900)
 	snapshot.Facts.View.Settled = true
@@ -41,7 +41,7 @@ func TestNetworkProblems(t *testing.T) {
 	front.AvoidUntil = map[core.NodeName]core.Time{"b": failedOnB.Facts.Now.Add(time.Minute)}
 	failedOnB.State.Services["front"] = front
 	for name, row := range map[string]struct {
-		snapshot          op.Snapshot
+		snapshot          api.Snapshot
 		about, text, next string // about: empty if there is no problem
 	}{
 		"connected":      {linked(uplinkGood, uplinkGood), "", "", ""},

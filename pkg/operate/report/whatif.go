@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
@@ -40,7 +40,7 @@ type WhatIf struct {
 	// the time that the machine would get if it only fell silent. Missing if keepone does not fence it for VMs, or if Pacemaker
 	// or a fencing policy would not wait
 	IfSilent *diagnosis.Verdict `json:"ifSilent,omitempty"`
-	Extra    op.Extra           `json:"-"`
+	Extra    api.Extra          `json:"-"`
 }
 
 // plainWhatIf is the same type without its methods.
@@ -86,7 +86,7 @@ type WhatIfStep struct {
 }
 
 // NewWhatIf returns the prediction for a loss, based on a daemon's snapshot.
-func NewWhatIf(snapshot op.Snapshot, features []diagnosis.Feature, q whatif.Loss) (WhatIf, error) {
+func NewWhatIf(snapshot api.Snapshot, features []diagnosis.Feature, q whatif.Loss) (WhatIf, error) {
 	q.ManagerExcludes = diagnosis.ExcludedNodes(snapshot, features)
 	q.Manager = snapshot.Facts.Forecast
 	a, err := whatif.Predict(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, q)
@@ -110,7 +110,7 @@ func NewWhatIf(snapshot op.Snapshot, features []diagnosis.Feature, q whatif.Loss
 }
 
 // NewWhatIfWithUnplugged is NewWhatIf with a second prediction for a pulled plug, unless q rules out all fence devices.
-func NewWhatIfWithUnplugged(snapshot op.Snapshot, features []diagnosis.Feature, q whatif.Loss) (WhatIf, error) {
+func NewWhatIfWithUnplugged(snapshot api.Snapshot, features []diagnosis.Feature, q whatif.Loss) (WhatIf, error) {
 	out, err := NewWhatIf(snapshot, features, q)
 	if err != nil || q.BMCDead {
 		return out, err

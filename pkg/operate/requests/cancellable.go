@@ -9,10 +9,10 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Work on another node normally continues without its caller. Cancellable work, such as a command that an operator
@@ -130,7 +130,7 @@ func AskCancellable[Out any](ctx context.Context, s *Server, c Caller, node core
 	progress := NewProgress(ctx, send)
 	out, err := followHolder[Out](ctx, s, node, ask, func(text string) {
 		if printed, ok := strings.CutPrefix(text, outputMark); ok {
-			_ = send(op.Output{Output: printed}) // an error means that the caller has hung up
+			_ = send(api.Output{Output: printed}) // an error means that the caller has hung up
 			return
 		}
 		progress.Say(text)

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 )
 
 // cancellableWork runs until its caller has gone, and tells when and why it ended.
@@ -36,7 +36,7 @@ func TestCancellableWorkEnds(t *testing.T) {
 				began := time.Now()
 				h.fault = func(int) (bool, error) {
 					if lost && time.Since(began) > 2*holderSilence-time.Second {
-						return false, &api.UnreachableError{Node: "n1", Err: errors.New("no route")}
+						return false, &rpc.UnreachableError{Node: "n1", Err: errors.New("no route")}
 					}
 					return true, nil
 				}
@@ -77,7 +77,7 @@ func TestOutput(t *testing.T) {
 		}))
 		var got strings.Builder
 		result, err := AskCancellable[int](t.Context(), h.asks, Caller{Name: "root"}, "n1", "work", 1, func(v any) error {
-			if printed, ok := v.(op.Output); ok {
+			if printed, ok := v.(api.Output); ok {
 				got.WriteString(printed.Output)
 			}
 			return nil

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -37,11 +37,11 @@ func commitError(outcome core.Outcome, err error) error {
 	case outcome == core.Done:
 		return nil
 	case outcome == core.Unknown:
-		return &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; `keepone history` shows whether it was done"}
-	case errors.Is(err, api.ErrNoLeader):
-		return &api.Error{Code: api.CodeNoQuorum, Message: api.ErrNoLeader.Error()} // err names an internal command
+		return &rpc.Error{Code: rpc.CodeUnknown, Message: err.Error() + "; `keepone history` shows whether it was done"}
+	case errors.Is(err, rpc.ErrNoLeader):
+		return &rpc.Error{Code: rpc.CodeNoQuorum, Message: rpc.ErrNoLeader.Error()} // err names an internal command
 	}
-	return &api.Error{Code: api.CodeRefused, Message: api.Refusal(err)}
+	return &rpc.Error{Code: rpc.CodeRefused, Message: rpc.Refusal(err)}
 }
 
 // AddEvent adds an event to the history. A failure is only logged.
@@ -81,7 +81,7 @@ func (s *Server) CheckLevel(c core.Command) error {
 	case s.Cluster.State().Level >= core.LevelOf(c):
 		return nil
 	case !s.IsCurrent():
-		return &api.Error{Code: api.CodeNoQuorum, Message: api.ErrNoLeader.Error()}
+		return &rpc.Error{Code: rpc.CodeNoQuorum, Message: rpc.ErrNoLeader.Error()}
 	}
-	return api.Refuse("%v", core.ErrLevel)
+	return rpc.Refuse("%v", core.ErrLevel)
 }

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -41,7 +41,7 @@ func TestNewDefaultsBeginAtTheFinalization(t *testing.T) {
 	edit := func(state core.State) core.Configure {
 		t.Helper()
 		s := &Server{Cluster: requeststest.Fixed{Has: state}, Keys: noKeys{}}
-		d, err := s.readDocument(op.Config{Text: "# edited\n" + twoServices}, false)
+		d, err := s.readDocument(api.Config{Text: "# edited\n" + twoServices}, false)
 		if err != nil || len(d.changes.Lines) > 0 {
 			t.Fatalf("a new comment changes %q at level %d: %v", d.changes.Lines, state.Level, err)
 		}

@@ -7,16 +7,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // document returns the cluster document. A read-only caller gets it without secrets.
 func (s *Server) document(_ context.Context, c Caller, _ json.RawMessage, _ func(any) error) (any, error) {
 	document := s.Cluster.State().Document
-	if c.Access >= api.AccessChange || document.Text == "" {
+	if c.Access >= rpc.AccessChange || document.Text == "" {
 		return document, nil
 	}
 	var err error
@@ -25,13 +25,13 @@ func (s *Server) document(_ context.Context, c Caller, _ json.RawMessage, _ func
 }
 
 // checkDocument returns what a new document would change.
-func (s *Server) checkDocument(ctx context.Context, _ Caller, ask op.Config, _ func(any) error) (op.Changes, error) {
+func (s *Server) checkDocument(ctx context.Context, _ Caller, ask api.Config, _ func(any) error) (api.Changes, error) {
 	if err := s.checkWithFeatures(ctx, ask); err != nil {
-		return op.Changes{}, err
+		return api.Changes{}, err
 	}
 	d, err := s.readDocument(ask, false)
 	if err != nil {
-		return op.Changes{}, err
+		return api.Changes{}, err
 	}
 	d.changes.Refused = d.problems
 	if d.problems == "" && len(d.changes.Lines) > 0 {
@@ -41,27 +41,27 @@ func (s *Server) checkDocument(ctx context.Context, _ Caller, ask op.Config, _ f
 			_, err = core.Apply(state, core.Entry{At: state.Now, By: s.Node, Command: d.command})
 		}
 		if err != nil {
-			d.changes.Refused = api.Refusal(err)
+			d.changes.Refused = rpc.Refusal(err)
 		}
 	}
 	return d.changes, nil
 }
 
 // applyDocument replaces the cluster document.
-func (s *Server) applyDocument(ctx context.Context, c Caller, ask op.Config, _ func(any) error) (op.Changes, error) {
+func (s *Server) applyDocument(ctx context.Context, c Caller, ask api.Config, _ func(any) error) (api.Changes, error) {
 	if err := s.checkWithFeatures(ctx, ask); err != nil {
-		return op.Changes{}, err
+		return api.Changes{}, err
 	}
 	d, err := s.readDocument(ask, false)
 	if err != nil {
-		return op.Changes{}, err
+		return api.Changes{}, err
 	}
 	if d.problems != "" {
-		return op.Changes{}, api.Refuse("%s", d.problems)
+		return api.Changes{}, rpc.Refuse("%s", d.problems)
 	}
 	d.command.By = fmt.Sprintf("%s on %s", c.Name, s.Node)
 	if err := s.Commit(ctx, d.command); err != nil {
-		return op.Changes{}, err
+		return api.Changes{}, err
 	}
 	d.changes.Version = d.command.Expect + 1
 	return d.changes, nil
@@ -69,19 +69,19 @@ func (s *Server) applyDocument(ctx context.Context, c Caller, ask op.Config, _ f
 
 // ReplaceDocument applies a document that keepone has derived from the version expect of the current one.
 func (s *Server) ReplaceDocument(ctx context.Context, by, text string, expect uint64) error {
-	_, err := s.applyDocument(ctx, Caller{Name: by}, op.Config{Text: text, File: "cluster document", Expect: expect}, nil)
+	_, err := s.applyDocument(ctx, Caller{Name: by}, api.Config{Text: text, File: "cluster document", Expect: expect}, nil)
 	return err
 }
 
 // checkWithFeatures returns an error if a feature could not work with the new document.
-func (s *Server) checkWithFeatures(ctx context.Context, ask op.Config) error {
+func (s *Server) checkWithFeatures(ctx context.Context, ask api.Config) error {
 	spec, err := config.Parse(ask.Text, config.Options{File: ask.File, Growing: true})
 	if err != nil {
 		return nil //nolint:nilerr // readDocument reports it
 	}
 	for _, check := range s.DocumentChecks {
 		if err := check(ctx, spec); err != nil {
-			return api.Refuse("%s: %v", ask.File, err)
+			return rpc.Refuse("%s: %v", ask.File, err)
 		}
 	}
 	return nil
@@ -90,22 +90,22 @@ func (s *Server) checkWithFeatures(ctx context.Context, ask op.Config) error {
 // newDocument is a document that was read, with what it would change.
 type newDocument struct {
 	command  core.Configure
-	changes  op.Changes
+	changes  api.Changes
 	problems string // why it can't be applied now, one reason per line; empty if it can
 }
 
 // readDocument parses a document, seals its secrets, and returns it with its differences from the current one.
 // growing allows two nodes.
-func (s *Server) readDocument(ask op.Config, growing bool) (newDocument, error) {
+func (s *Server) readDocument(ask api.Config, growing bool) (newDocument, error) {
 	if _, _, err := config.ParseChange(ask.Text, s.Cluster.State().Document.Text, config.Options{File: ask.File, Growing: growing}); err != nil {
-		return newDocument{}, api.Refuse("%v", err)
+		return newDocument{}, rpc.Refuse("%v", err)
 	}
 	text, err := config.SealPasswords(ask.Text, s.Keys.Seal)
 	if state := s.Cluster.State(); err == nil && state.SealsPlaces() {
 		text, err = config.SealAddresses(text, s.Keys.Seal)
 	}
 	if err != nil {
-		return newDocument{}, api.Refuse("seal passwords: %v", err)
+		return newDocument{}, rpc.Refuse("seal passwords: %v", err)
 	}
 	state := s.Cluster.State() // one reading, so that the defaults are those of the version that the change expects
 	spec, err := config.Parse(text, config.Options{File: ask.File, Sealed: true, Growing: true, FormerDefaults: state.Level < core.LevelSafeDefaults})
@@ -113,7 +113,7 @@ func (s *Server) readDocument(ask op.Config, growing bool) (newDocument, error) 
 		err = config.CheckSealed(text, s.Keys.Unseal)
 	}
 	if err != nil {
-		return newDocument{}, api.Refuse("%v", err)
+		return newDocument{}, rpc.Refuse("%v", err)
 	}
 	return compare(state, spec, text, ask.Expect), nil
 }

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -82,7 +82,7 @@ func TestPresentProblemsDoNotPreventChanges(t *testing.T) {
 		if err != nil || changed.problems != "" || changed.command.Spec.HeartbeatURL == "" {
 			t.Errorf("%s: %v, %s", name, err, changed.problems)
 		}
-		if _, err := s.readDocument(document(strings.Replace(present, `gateway = "10.0.0.254"`, `gateway = "10.0.0.50"`, 1), 3), false); !api.IsRefused(err) {
+		if _, err := s.readDocument(document(strings.Replace(present, `gateway = "10.0.0.254"`, `gateway = "10.0.0.50"`, 1), 3), false); !rpc.IsRefused(err) {
 			t.Errorf("%s: a new problem was accepted: %v", name, err)
 		}
 	}
@@ -161,7 +161,7 @@ password_file = "/etc/keepone/restic"
 func TestApplySealsAddresses(t *testing.T) {
 	for level, sealed := range map[int]bool{13: false, core.Level: true} {
 		s := &Server{Cluster: &requeststest.OneMember{Has: core.State{Level: level}}, Keys: anyKey{}}
-		d, err := s.readDocument(op.Config{Text: resticDocument, File: "c.toml"}, false)
+		d, err := s.readDocument(api.Config{Text: resticDocument, File: "c.toml"}, false)
 		if err != nil || strings.Contains(d.command.Document.Text, "hunter2") == sealed || core.LevelOf(d.command) > level {
 			t.Errorf("level %d: %v, document\n%s", level, err, d.command.Document.Text)
 		}

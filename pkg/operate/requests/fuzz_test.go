@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -70,6 +70,6 @@ func (anyKey) Seal(string) (string, error)   { return "secret", nil }
 func (anyKey) Unseal(string) (string, error) { return "", nil }
 func (anyKey) NewToken() pki.Token           { return pki.Token{ID: "id", Secret: "secret"} }
 
-func document(text string, expect uint64) op.Config {
-	return op.Config{Text: text, File: "c.toml", Expect: expect}
+func document(text string, expect uint64) api.Config {
+	return api.Config{Text: text, File: "c.toml", Expect: expect}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -36,7 +36,7 @@ func onHolder[In, Out any](work func(ctx context.Context, by string, in In, say 
 	return func(ctx context.Context, by string, body json.RawMessage, say func(string)) (any, error) {
 		var in In
 		if err := format1.Unmarshal(body, &in); err != nil {
-			return nil, api.Refuse("read request: %v", err)
+			return nil, rpc.Refuse("read request: %v", err)
 		}
 		return work(ctx, by, in, say)
 	}
@@ -71,7 +71,7 @@ type HolderAnswer struct {
 	Said   []string // progress messages since HolderAsk.Seen
 	Ended  bool
 	Result json.RawMessage
-	Error  *api.Error
+	Error  *rpc.Error
 }
 
 // job is work that runs on this node, or has finished.
@@ -81,7 +81,7 @@ type job struct {
 	news   chan struct{} // closed and replaced with each update
 	ended  time.Time
 	result json.RawMessage
-	err    *api.Error
+	err    *rpc.Error
 	caller callerState
 }
 
@@ -107,14 +107,14 @@ func followHolder[Out any](ctx context.Context, s *Server, holder core.NodeName,
 	var out Out
 	for heard := clock.Now(ctx); ; {
 		answer, err := s.callHolder(ctx, holder, ask)
-		var refusal *api.Error
+		var refusal *rpc.Error
 		switch {
 		case ctx.Err() != nil:
 			return out, fmt.Errorf("the work continues on %s: %w", holder, context.Cause(ctx))
-		case api.IsRefused(err) && errors.As(err, &refusal):
+		case rpc.IsRefused(err) && errors.As(err, &refusal):
 			return out, refusal
 		case err != nil && clock.Since(ctx, heard) >= holderSilence:
-			return out, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf(
+			return out, &rpc.Error{Code: rpc.CodeUnknown, Message: fmt.Sprintf(
 				"%s has not responded for %s, and may have done it: see `keepone status` and `keepone history`: %v", holder, holderSilence, err)}
 		case err != nil:
 			if err := clock.Pause(ctx, holderNews); err != nil {
@@ -153,7 +153,7 @@ func (s *Server) callHolder(ctx context.Context, holder core.NodeName, ask Holde
 func (s *Server) ServeHolder(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
 	var ask HolderAsk
 	if err := format1.Unmarshal(body, &ask); err != nil {
-		return nil, api.Refuse("read request: %v", err)
+		return nil, rpc.Refuse("read request: %v", err)
 	}
 	return s.answerWith(ctx, ask, s.works)
 }
@@ -164,7 +164,7 @@ func (s *Server) answerWith(ctx context.Context, ask HolderAsk, works map[string
 		return nil, err
 	}
 	if j == nil {
-		return HolderAnswer{Ended: true, Error: &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf(
+		return HolderAnswer{Ended: true, Error: &rpc.Error{Code: rpc.CodeUnknown, Message: fmt.Sprintf(
 			"keeponed on %s has restarted, and may have done it: see `keepone status` and `keepone history`", s.Node)}}, nil
 	}
 	j.asked(clock.Now(ctx), ask)
@@ -192,7 +192,7 @@ func (s *Server) jobOf(ctx context.Context, ask HolderAsk, work holderWork) (*jo
 	case !ask.Start:
 		return nil, nil
 	case work == nil:
-		return nil, api.Refuse("%s does not know the request %q: it runs another version", s.Node, ask.Method)
+		return nil, rpc.Refuse("%s does not know the request %q: it runs another version", s.Node, ask.Method)
 	}
 	for token, j := range s.jobs.all {
 		if j.over(clock.Now(ctx)) {
@@ -228,7 +228,7 @@ func (j *job) end(now time.Time, result any, err error) {
 	j.tell(func() {
 		j.ended, j.result = now, text
 		if err != nil {
-			j.err = &api.Error{Code: api.CodeOf(err), Message: err.Error()}
+			j.err = &rpc.Error{Code: rpc.CodeOf(err), Message: err.Error()}
 		}
 	})
 }
@@ -263,7 +263,7 @@ func (s *Server) HolderOf(service core.ServiceName) (core.NodeName, error) {
 	case g == nil:
 		return "", nil
 	case state.Nodes[g.Node].State == core.NodeDown:
-		return "", api.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", service, g.Node)
+		return "", rpc.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", service, g.Node)
 	}
 	return g.Node, nil
 }

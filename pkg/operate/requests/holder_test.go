@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -68,7 +68,7 @@ func TestAskHolder(t *testing.T) {
 		}))
 		h.fault = func(call int) (bool, error) {
 			if call%3 == 1 {
-				return true, &api.Error{Code: api.CodeUnknown, Message: "connection lost"}
+				return true, &rpc.Error{Code: rpc.CodeUnknown, Message: "connection lost"}
 			}
 			return true, nil
 		}
@@ -81,27 +81,27 @@ func TestAskHolder(t *testing.T) {
 
 // TestAskHolderFails: each failure ends the request in a bounded time with its reason.
 func TestAskHolderFails(t *testing.T) {
-	unreachable := &api.UnreachableError{Node: "n1", Err: errors.New("no route")}
+	unreachable := &rpc.UnreachableError{Node: "n1", Err: errors.New("no route")}
 	for name, c := range map[string]struct {
 		fault func(h *holderTest, call int) (bool, error)
 		want  string
-		code  api.Code
+		code  rpc.Code
 	}{
-		"the work fails":   {func(*holderTest, int) (bool, error) { return true, nil }, "no space", api.CodeRefused},
-		"never reached":    {func(*holderTest, int) (bool, error) { return false, unreachable }, "n1 has not responded for 30s", api.CodeUnknown},
-		"another version":  {func(h *holderTest, _ int) (bool, error) { h.works = nil; return true, nil }, `does not know the request "work"`, api.CodeRefused},
-		"daemon restarted": {func(h *holderTest, _ int) (bool, error) { h.holds.jobs.all = nil; return true, nil }, "has restarted", api.CodeUnknown},
+		"the work fails":   {func(*holderTest, int) (bool, error) { return true, nil }, "no space", rpc.CodeRefused},
+		"never reached":    {func(*holderTest, int) (bool, error) { return false, unreachable }, "n1 has not responded for 30s", rpc.CodeUnknown},
+		"another version":  {func(h *holderTest, _ int) (bool, error) { h.works = nil; return true, nil }, `does not know the request "work"`, rpc.CodeRefused},
+		"daemon restarted": {func(h *holderTest, _ int) (bool, error) { h.holds.jobs.all = nil; return true, nil }, "has restarted", rpc.CodeUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newHolderTest(t, func(ctx context.Context, _ string, _ json.RawMessage, _ func(string)) (any, error) {
 					_ = clock.Pause(ctx, 5*time.Second)
-					return nil, api.Refuse("no space")
+					return nil, rpc.Refuse("no space")
 				})
 				h.fault = func(call int) (bool, error) { return c.fault(h, call) }
 				began := time.Now()
 				_, _, err := h.ask(t.Context())
-				if err == nil || !strings.Contains(err.Error(), c.want) || api.CodeOf(err) != c.code || time.Since(began) > time.Minute {
+				if err == nil || !strings.Contains(err.Error(), c.want) || rpc.CodeOf(err) != c.code || time.Since(began) > time.Minute {
 					t.Errorf("after %s: %v", time.Since(began), err)
 				}
 			})

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -74,12 +74,12 @@ func TestTokenOfYoungMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := &Server{Cluster: youngMember{leader: state}, Keys: anyKey{}, Node: "n1"}
-	made, err := server.token(t.Context(), Caller{}, op.Token{Node: "n2"}, nil)
+	made, err := server.token(t.Context(), Caller{}, api.Token{Node: "n2"}, nil)
 	if err != nil || made.Token == "" || made.Invitation != "" {
 		t.Errorf("a node of the document: %+v, %v", made, err)
 	}
 	for _, name := range []core.NodeName{"", "n3"} {
-		if made, err := server.token(t.Context(), Caller{}, op.Token{Node: name}, nil); err == nil || !strings.Contains(err.Error(), "n1 has no cluster data yet") {
+		if made, err := server.token(t.Context(), Caller{}, api.Token{Node: name}, nil); err == nil || !strings.Contains(err.Error(), "n1 has no cluster data yet") {
 			t.Errorf("an invitation without the addresses of members: %+v, %v", made, err)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 )
@@ -47,7 +47,7 @@ func (r Request) Quiesce(ctx context.Context) (hasWaited bool, err error) {
 	}
 	hasMoved := r.Server.Cluster.State().Services[r.Service].Epoch != before.Services[r.Service].Epoch
 	if r.Kind == core.RequestSwitchover && hasMoved {
-		return false, api.Refuse("%s has moved while the switchover waited: `keepone status` shows where it is", r.Service)
+		return false, rpc.Refuse("%s has moved while the switchover waited: `keepone status` shows where it is", r.Service)
 	}
 	return hasWaited, nil
 }

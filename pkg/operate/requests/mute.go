@@ -8,31 +8,31 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // longestMute limits the duration of a mute, so that a problem is not forgotten.
 const longestMute = 30 * 24 * time.Hour
 
 // Mute mutes or unmutes a card of the status.
-func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) error) (op.Answer, error) {
+func (s *Server) Mute(ctx context.Context, c Caller, ask api.Mute, _ func(any) error) (api.Answer, error) {
 	if err := s.CheckLevel(core.SetRow{}); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	by := c.Name + " on " + string(s.Node)
 	if ask.For == 0 {
 		return s.unmute(ctx, ask.ID, by)
 	}
 	if ask.For < 0 || ask.For > longestMute {
-		return op.Answer{}, api.Refuse("a problem can be muted for up to 30 days: --for 12h")
+		return api.Answer{}, rpc.Refuse("a problem can be muted for up to 30 days: --for 12h")
 	}
 	facts := s.Facts(ctx)
-	status := diagnosis.NewStatus(op.Snapshot{State: s.AwaitState(ctx, facts.StateTime), Facts: facts}, s.Views)
+	status := diagnosis.NewStatus(api.Snapshot{State: s.AwaitState(ctx, facts.StateTime), Facts: facts}, s.Views)
 	if err := checkMute(status, ask.ID); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	card, _ := status.Card(ask.ID)
 	critical := card.Severity == core.SeverityCritical
@@ -46,7 +46,7 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) er
 	if !critical {
 		text += ". It is shown again if it becomes critical"
 	}
-	return op.Answer{State: core.RequestDone, Text: text}, err
+	return api.Answer{State: core.RequestDone, Text: text}, err
 }
 
 // checkMute returns an error if the status does not show the ID, or if its card can't be muted.
@@ -62,17 +62,17 @@ func checkMute(status diagnosis.Status, id string) error {
 	})
 	switch card, has := status.Card(id); {
 	case has && !card.CanBeMuted():
-		return api.Refuse("%s is critical, and can't be muted: %s", id, card.Title)
+		return rpc.Refuse("%s is critical, and can't be muted: %s", id, card.Title)
 	case has || hasKind:
 		return nil
 	case len(ids) == 0:
-		return api.Refuse("there is no problem that could be muted")
+		return rpc.Refuse("there is no problem that could be muted")
 	}
-	return api.Refuse("there is no problem %q: these can be muted: %s", core.Truncate(id, 80), strings.Join(ids, ", "))
+	return rpc.Refuse("there is no problem %q: these can be muted: %s", core.Truncate(id, 80), strings.Join(ids, ", "))
 }
 
-func (s *Server) unmute(ctx context.Context, id, by string) (op.Answer, error) {
-	answer := op.Answer{State: core.RequestDone}
+func (s *Server) unmute(ctx context.Context, id, by string) (api.Answer, error) {
+	answer := api.Answer{State: core.RequestDone}
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		var muted []string
 		for key := range diagnosis.Mutes(state, s.Cluster.Now()) {

@@ -4,12 +4,12 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 func TestWhatCanBeMuted(t *testing.T) {
-	feature := diagnosis.Feature{Problems: func(_ op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+	feature := diagnosis.Feature{Problems: func(_ api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
 		list.Add(diagnosis.RankServiceDown, diagnosis.Problem{Kind: "guests", About: "host k1", Text: "VM web is down", Mutable: true})
 		list.Add(diagnosis.RankServiceDown, diagnosis.Problem{Kind: "probe", About: "service front", Text: "it fails"})
 		list.Add(diagnosis.RankMinor, diagnosis.Problem{Kind: "bmc", About: "host k1", Text: "its BMC fails"})

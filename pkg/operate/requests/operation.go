@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -35,7 +35,7 @@ func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, 
 			break
 		}
 		if !endsSoon(o, kind) || clock.Since(ctx, began) >= briefTimeout {
-			return Operation{}, api.Refuse("%v", core.ExcludedBy(o, kind))
+			return Operation{}, rpc.Refuse("%v", core.ExcludedBy(o, kind))
 		}
 		if err := clock.Pause(ctx, FollowEvery/4); err != nil {
 			return Operation{}, err

@@ -3,10 +3,10 @@ package requests
 import (
 	"context"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Progress sends the progress of one request to the caller.
@@ -22,7 +22,7 @@ func NewProgress(ctx context.Context, send func(any) error) *Progress {
 	began := clock.Now(ctx)
 	return &Progress{send: func(text string, request uint64) {
 		// An error means that the caller has hung up, and the request continues.
-		_ = send(op.Progress{Request: request, After: clock.Since(ctx, began), Text: text})
+		_ = send(api.Progress{Request: request, After: clock.Since(ctx, began), Text: text})
 	}}
 }
 
@@ -76,7 +76,7 @@ func (p *Progress) events(state core.State, r core.Request) {
 func TimedFrom(ctx context.Context, send func(any) error) func(any) error {
 	began := clock.Now(ctx)
 	return func(v any) error {
-		if p, ok := v.(op.Progress); ok {
+		if p, ok := v.(api.Progress); ok {
 			p.After = clock.Since(ctx, began)
 			v = p
 		}

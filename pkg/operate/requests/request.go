@@ -7,15 +7,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Request is one request for a service or a node while it is carried out.
 type Request struct {
-	op.Request
+	api.Request
 	Server   *Server
 	By       string // for the history
 	Token    string // identifies the request in State
@@ -33,12 +33,12 @@ type Request struct {
 //  3. After a drain, wait until the services run on other nodes.
 //
 // A request that was committed continues if the caller hangs up.
-func (s *Server) Do(ctx context.Context, c Caller, ask op.Request, send func(any) error) (op.Answer, error) {
+func (s *Server) Do(ctx context.Context, c Caller, ask api.Request, send func(any) error) (api.Answer, error) {
 	return s.DoWithin(ctx, c, ask, "", send)
 }
 
 // DoWithin is Do for a request that is a part of an operation.
-func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within string, send func(any) error) (op.Answer, error) {
+func (s *Server) DoWithin(ctx context.Context, c Caller, ask api.Request, within string, send func(any) error) (api.Answer, error) {
 	r := Request{Request: ask, Server: s, By: c.Name + " on " + string(s.Node), Token: s.Token(), Within: within, Progress: NewProgress(ctx, send)}
 	r.quiescing = &quiescing{}
 	if ask.Drill {
@@ -46,7 +46,7 @@ func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within 
 	}
 	before := s.Cluster.State()
 	if err := CheckShown(before, ask); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	var remarks []func(error) string
 	for _, begin := range s.Remarks {
@@ -55,7 +55,7 @@ func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within 
 		}
 	}
 	answer, err := r.carryOut(ctx, before.Spec.Manager)
-	if api.IsRefused(err) {
+	if rpc.IsRefused(err) {
 		now := s.Cluster.State()
 		if same, ok := alreadyDone(now, ask); ok {
 			answer, err = same, nil
@@ -88,11 +88,11 @@ func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within 
 	return answer, err
 }
 
-func (r Request) carryOut(ctx context.Context, manager core.Manager) (op.Answer, error) {
+func (r Request) carryOut(ctx context.Context, manager core.Manager) (api.Answer, error) {
 	if manager == "" || manager == core.ManagerKeepone {
 		if r.wouldBeAccepted() {
 			if _, err := r.Quiesce(ctx); err != nil {
-				return op.Answer{}, err
+				return api.Answer{}, err
 			}
 		}
 		return r.CommitAndFollow(ctx)
@@ -101,9 +101,9 @@ func (r Request) carryOut(ctx context.Context, manager core.Manager) (op.Answer,
 }
 
 // CommitAndFollow is the whole path of a request where keepone manages the cluster.
-func (r Request) CommitAndFollow(ctx context.Context) (op.Answer, error) {
+func (r Request) CommitAndFollow(ctx context.Context) (api.Answer, error) {
 	if err := r.Commit(ctx, r.Kind); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	return r.Follow(ctx)
 }
@@ -126,16 +126,16 @@ func (r Request) command(kind core.RequestKind) core.AddRequest {
 }
 
 // Follow waits for the result of a committed request, and returns it.
-func (r Request) Follow(ctx context.Context) (op.Answer, error) {
+func (r Request) Follow(ctx context.Context) (api.Answer, error) {
 	for {
 		state, changed := r.Server.Cluster.Watch()
 		now, known := r.Progress.Look(state, r.Token)
 		if known && (now.State != core.RequestOpen || r.NoWait) {
-			return op.Answer{Request: now.ID, State: now.State, Text: now.Answer}, nil
+			return api.Answer{Request: now.ID, State: now.State, Text: now.Answer}, nil
 		}
 		which, err := clock.Wait(ctx, FollowEvery, changed)
 		if err != nil {
-			return op.Answer{}, fmt.Errorf("request %d continues: %w", now.ID, err)
+			return api.Answer{}, fmt.Errorf("request %d continues: %w", now.ID, err)
 		}
 		if which == clock.None && r.Server.Cluster.Leader() == "" {
 			r.Progress.say(now.ID, "no leader: the request continues when there is a quorum")
@@ -145,7 +145,7 @@ func (r Request) Follow(ctx context.Context) (op.Answer, error) {
 
 // alreadyDone returns a successful result for a request that was refused because the cluster is already in the
 // requested state. A script can therefore request a state without checking the current one.
-func alreadyDone(state core.State, ask op.Request) (op.Answer, bool) {
+func alreadyDone(state core.State, ask api.Request) (api.Answer, bool) {
 	text := ""
 	switch ask.Kind {
 	case core.RequestUndrain:
@@ -166,7 +166,7 @@ func alreadyDone(state core.State, ask op.Request) (op.Answer, bool) {
 	case core.RequestFailover, core.RequestDrain, core.RequestMaintenance, core.RequestFence, core.RequestFenceConfirm, core.RequestStart,
 		core.RequestStop, core.RequestRestart, core.RequestRollback: // these succeed when they are repeated, or request more than a state
 	}
-	return op.Answer{State: core.RequestDone, Text: text + ": nothing to do", Same: true}, text != ""
+	return api.Answer{State: core.RequestDone, Text: text + ": nothing to do", Same: true}, text != ""
 }
 
 // moveSlack is added to a service's start timeout after a drain, because a fence may come first, or a second
@@ -175,7 +175,7 @@ const moveSlack = 30 * time.Second
 
 // awaitMoved waits until each service that a drained node held responds on another node, and returns the result
 // with that added.
-func (r Request) awaitMoved(ctx context.Context, answer op.Answer, held []core.ServiceName) (op.Answer, error) {
+func (r Request) awaitMoved(ctx context.Context, answer api.Answer, held []core.ServiceName) (api.Answer, error) {
 	state, changed := r.Server.Cluster.Watch()
 	limit := moveSlack
 	for _, name := range held {
@@ -199,7 +199,7 @@ func (r Request) awaitMoved(ctx context.Context, answer op.Answer, held []core.S
 		}
 		r.Progress.say(answer.Request, "waiting until the services run on other nodes: "+text)
 		if _, err := clock.Wait(ctx, min(FollowEvery, limit-clock.Since(ctx, began)), changed); err != nil {
-			return op.Answer{}, fmt.Errorf("request %d is done, and its services still move to other nodes: %w", answer.Request, err)
+			return api.Answer{}, fmt.Errorf("request %d is done, and its services still move to other nodes: %w", answer.Request, err)
 		}
 		state, changed = r.Server.Cluster.Watch()
 	}
@@ -242,5 +242,5 @@ func HeldBy(state core.State, node core.NodeName) []core.ServiceName {
 
 // NoService returns the error that refuses a request for a service that does not exist.
 func NoService(name core.ServiceName) error {
-	return api.Refuse("the cluster document has no service %q: `keepone service list` shows them", name)
+	return rpc.Refuse("the cluster document has no service %q: `keepone service list` shows them", name)
 }

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -26,19 +26,19 @@ func TestAlreadyDone(t *testing.T) {
 	on.Maintenance.On = true
 	for _, c := range []struct {
 		state core.State
-		ask   op.Request
+		ask   api.Request
 		want  string // empty: the refusal stands
 	}{
-		{state, op.Request{Kind: core.RequestUndrain, Node: "n3"}, "n3 is not drained: nothing to do"},
-		{state, op.Request{Kind: core.RequestUndrain, Node: "n1"}, ""},
-		{state, op.Request{Kind: core.RequestUndrain, Node: "n9"}, ""},
-		{state, op.Request{Kind: core.RequestMaintenanceOff}, "Maintenance is off: nothing to do"},
-		{on, op.Request{Kind: core.RequestMaintenanceOff}, ""},
-		{state, op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n2"}, "one is on n2: nothing to do"},
-		{state, op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n3"}, ""},
-		{state, op.Request{Kind: core.RequestSwitchover, Service: "one"}, ""},
-		{state, op.Request{Kind: core.RequestSwitchover, Service: "typo"}, ""},
-		{state, op.Request{Kind: core.RequestRestart, Service: "one"}, ""},
+		{state, api.Request{Kind: core.RequestUndrain, Node: "n3"}, "n3 is not drained: nothing to do"},
+		{state, api.Request{Kind: core.RequestUndrain, Node: "n1"}, ""},
+		{state, api.Request{Kind: core.RequestUndrain, Node: "n9"}, ""},
+		{state, api.Request{Kind: core.RequestMaintenanceOff}, "Maintenance is off: nothing to do"},
+		{on, api.Request{Kind: core.RequestMaintenanceOff}, ""},
+		{state, api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n2"}, "one is on n2: nothing to do"},
+		{state, api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n3"}, ""},
+		{state, api.Request{Kind: core.RequestSwitchover, Service: "one"}, ""},
+		{state, api.Request{Kind: core.RequestSwitchover, Service: "typo"}, ""},
+		{state, api.Request{Kind: core.RequestRestart, Service: "one"}, ""},
 	} {
 		got, ok := alreadyDone(c.state, c.ask)
 		if ok != (c.want != "") || ok && (got.Text != c.want || got.State != core.RequestDone) {
@@ -75,9 +75,9 @@ func TestDrainWaitsForTheService(t *testing.T) {
 				}, nil
 			}
 			var said []string
-			r := Request{Request: op.Request{Node: "n1"}, Server: &Server{Cluster: requeststest.Fixed{Watches: watch}}}
+			r := Request{Request: api.Request{Node: "n1"}, Server: &Server{Cluster: requeststest.Fixed{Watches: watch}}}
 			r.Progress = ProgressTo(func(text string) { said = append(said, text) })
-			answer, err := r.awaitMoved(t.Context(), op.Answer{State: core.RequestDone}, []core.ServiceName{"one"})
+			answer, err := r.awaitMoved(t.Context(), api.Answer{State: core.RequestDone}, []core.ServiceName{"one"})
 			text, all := answer.Text, answer.State == core.RequestDone
 			if err != nil || all != c.all || !strings.Contains(text, c.text) || time.Since(began) > c.most {
 				t.Errorf("%s: %q %t after %s: %v", c.name, text, all, time.Since(began), err)
@@ -96,7 +96,7 @@ func TestRefusal(t *testing.T) {
 		"refused by b: no word of apply": errors.New("refused by b: no word of apply"),
 		"refused by b: not for n1":       fmt.Errorf("%w by b: not for n1: refused", replica.ErrRefused),
 	} {
-		if got := api.Refusal(err); got != text {
+		if got := rpc.Refusal(err); got != text {
 			t.Errorf("%q is worded %q, want %q", err, got, text)
 		}
 	}
@@ -109,9 +109,9 @@ func TestDrainNamesQuorumRisk(t *testing.T) {
 	s := &Server{Node: "n1", Cluster: cluster, Token: func() string { return "t" }}
 	up := core.NodeView{Live: core.LiveOnline, Report: &core.Report{}}
 	view := core.View{Self: "n1", Settled: true, Voters: []core.NodeName{"n1", "n2", "n3"}, Nodes: map[core.NodeName]core.NodeView{"n1": up, "n2": up, "n3": up}}
-	s.Facts = func(context.Context) op.Facts { return op.Facts{View: view} }
+	s.Facts = func(context.Context) api.Facts { return api.Facts{View: view} }
 	for _, risk := range []string{"", "n3 is unavailable"} {
-		answer, err := s.Do(t.Context(), Caller{Name: "root"}, op.Request{Kind: core.RequestDrain, Node: "n2"}, func(any) error { return nil })
+		answer, err := s.Do(t.Context(), Caller{Name: "root"}, api.Request{Kind: core.RequestDrain, Node: "n2"}, func(any) error { return nil })
 		if err != nil || answer.State != core.RequestDone || strings.Contains(answer.Text, "no quorum") != (risk != "") || !strings.Contains(answer.Text, risk) {
 			t.Errorf("%q: %+v, %v", risk, answer, err)
 		}
@@ -122,10 +122,10 @@ func TestDrainNamesQuorumRisk(t *testing.T) {
 // TestReadersChangeNothing: a source that forgets to check its caller is refused here.
 func TestReadersChangeNothing(t *testing.T) {
 	s := &Server{}
-	Handle(s, "added", api.AccessChange, func(context.Context, Caller, struct{}, func(any) error) (int, error) { return 1, nil })
-	for _, method := range []string{op.MethodRequest, op.MethodConfigApply, op.MethodToken, op.MethodLeave, "added", "typo"} {
-		_, err := s.Serve(t.Context(), Caller{Name: "viewer", Access: api.AccessRead}, method, []byte("{}"), nil)
-		if api.CodeOf(err) != api.CodeRefused {
+	Handle(s, "added", rpc.AccessChange, func(context.Context, Caller, struct{}, func(any) error) (int, error) { return 1, nil })
+	for _, method := range []string{api.MethodRequest, api.MethodConfigApply, api.MethodToken, api.MethodLeave, "added", "typo"} {
+		_, err := s.Serve(t.Context(), Caller{Name: "viewer", Access: rpc.AccessRead}, method, []byte("{}"), nil)
+		if rpc.CodeOf(err) != rpc.CodeRefused {
 			t.Errorf("%s: %v", method, err)
 		}
 	}
@@ -136,11 +136,11 @@ func TestReadersChangeNothing(t *testing.T) {
 func TestStartWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Server{Node: "n1", Cluster: &requeststest.OneMember{}, Started: time.Now(), Current: make(chan struct{})}
-		Handle(s, "new", api.AccessChange, func(context.Context, Caller, struct{}, func(any) error) (struct{}, error) {
+		Handle(s, "new", rpc.AccessChange, func(context.Context, Caller, struct{}, func(any) error) (struct{}, error) {
 			return struct{}{}, s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback})
 		})
 		for range 2 {
-			if _, err := s.Serve(t.Context(), Caller{Access: api.AccessChange}, "new", []byte("{}"), nil); api.CodeOf(err) != api.CodeNoQuorum {
+			if _, err := s.Serve(t.Context(), Caller{Access: rpc.AccessChange}, "new", []byte("{}"), nil); rpc.CodeOf(err) != rpc.CodeNoQuorum {
 				t.Error(err)
 			}
 		}

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // FollowEvery is how often a waiting request checks State even if it has not changed.
@@ -55,9 +55,9 @@ type Server struct {
 	Started time.Time
 	Current <-chan struct{}
 	// Facts returns what the leader sees now, or what this node sees if no leader responds.
-	Facts func(context.Context) op.Facts
+	Facts func(context.Context) api.Facts
 	// AddLocal adds to the facts what only this node can tell.
-	AddLocal func(context.Context, *op.Facts, core.Spec)
+	AddLocal func(context.Context, *api.Facts, core.Spec)
 	// Token returns the token that identifies a request in State. It must differ each time.
 	Token func() string
 	// Go runs f in the background, until f returns or the daemon exits.
@@ -66,10 +66,10 @@ type Server struct {
 	Call func(ctx context.Context, node core.NodeName, method string, req, resp any) error
 
 	// Manager carries out requests while a cluster manager other than keepone runs the services.
-	Manager func(context.Context, Request) (op.Answer, error)
+	Manager func(context.Context, Request) (api.Answer, error)
 	// Remarks are called before each request. Each returns nil, or a function that is called after the
 	// request with its error, and returns a sentence for the answer or "".
-	Remarks []func(context.Context, Caller, op.Request) func(error) string
+	Remarks []func(context.Context, Caller, api.Request) func(error) string
 	// Quiesce waits briefly for the work inside a service, before a switchover or a drain moves it. It may be nil.
 	Quiesce func(ctx context.Context, service core.ServiceName, say func(string)) Quiesced
 	// RemovalChecks may refuse to remove a member, unless the request is forced.
@@ -87,7 +87,7 @@ type Server struct {
 // Caller is the person or program that makes a request.
 type Caller struct {
 	Name   string // for the history
-	Access api.Access
+	Access rpc.Access
 }
 
 // Handler handles one method. It may send any number of progress lines before it returns the response. ctx is
@@ -96,21 +96,21 @@ type Handler func(ctx context.Context, c Caller, body json.RawMessage, send func
 
 // method is one kind of request.
 type method struct {
-	needs  api.Access
+	needs  rpc.Access
 	handle Handler
 }
 
 func (s *Server) methods() map[string]method {
 	all := map[string]method{
-		op.MethodSnapshot:    {api.AccessRead, s.snapshot},
-		op.MethodRequest:     {api.AccessChange, Typed(s.Do)},
-		op.MethodConfig:      {api.AccessRead, s.document},
-		op.MethodConfigCheck: {api.AccessRead, Typed(s.checkDocument)},
-		op.MethodConfigApply: {api.AccessChange, Typed(s.applyDocument)},
-		op.MethodToken:       {api.AccessChange, Typed(s.token)},
-		op.MethodMute:        {api.AccessChange, Typed(s.Mute)},
-		op.MethodLeave:       {api.AccessChange, Typed(s.leave)},
-		op.MethodShutdown:    {api.AccessChange, Typed(s.announceShutdown)},
+		api.MethodSnapshot:    {rpc.AccessRead, s.snapshot},
+		api.MethodRequest:     {rpc.AccessChange, Typed(s.Do)},
+		api.MethodConfig:      {rpc.AccessRead, s.document},
+		api.MethodConfigCheck: {rpc.AccessRead, Typed(s.checkDocument)},
+		api.MethodConfigApply: {rpc.AccessChange, Typed(s.applyDocument)},
+		api.MethodToken:       {rpc.AccessChange, Typed(s.token)},
+		api.MethodMute:        {rpc.AccessChange, Typed(s.Mute)},
+		api.MethodLeave:       {rpc.AccessChange, Typed(s.leave)},
+		api.MethodShutdown:    {rpc.AccessChange, Typed(s.announceShutdown)},
 	}
 	maps.Copy(all, s.added)
 	return all
@@ -118,7 +118,7 @@ func (s *Server) methods() map[string]method {
 
 // Handle registers a method for callers with at least the given access. It must be called before the first request.
 // It panics if the name is already registered.
-func Handle[In, Out any](s *Server, name string, needs api.Access, h func(context.Context, Caller, In, func(any) error) (Out, error)) {
+func Handle[In, Out any](s *Server, name string, needs rpc.Access, h func(context.Context, Caller, In, func(any) error) (Out, error)) {
 	if _, taken := s.methods()[name]; taken {
 		panic("two handlers for the request " + name)
 	}
@@ -133,7 +133,7 @@ func Typed[In, Out any](h func(context.Context, Caller, In, func(any) error) (Ou
 	return func(ctx context.Context, c Caller, body json.RawMessage, send func(any) error) (any, error) {
 		var in In
 		if err := format1.Unmarshal(body, &in); err != nil {
-			return nil, api.Refuse("read request: %v", err)
+			return nil, rpc.Refuse("read request: %v", err)
 		}
 		return h(ctx, c, in, send)
 	}
@@ -145,20 +145,20 @@ func (s *Server) Serve(ctx context.Context, c Caller, name string, body json.Raw
 	m, known := s.methods()[name]
 	switch {
 	case !known:
-		return nil, api.Refuse("unknown request %q: the client and keeponed have different versions", name)
+		return nil, rpc.Refuse("unknown request %q: the client and keeponed have different versions", name)
 	case c.Access < m.needs:
-		return nil, api.Refuse("%s changes the cluster, and %s has read-only permission: run the command as root", name, c.Name)
+		return nil, rpc.Refuse("%s changes the cluster, and %s has read-only permission: run the command as root", name, c.Name)
 	}
-	if name != op.MethodSnapshot { // a snapshot has a shorter wait, because it shows how old State is
+	if name != api.MethodSnapshot { // a snapshot has a shorter wait, because it shows how old State is
 		s.AwaitCurrent(ctx)
 	}
 	return m.handle(ctx, c, body, send)
 }
 
 // ServeLocal adds all methods to the daemon's socket.
-func (s *Server) ServeLocal(local *api.Local) {
+func (s *Server) ServeLocal(local *rpc.Local) {
 	for name, m := range s.methods() {
-		local.Handle(name, m.needs, func(ctx context.Context, c api.Caller, body json.RawMessage, send func(any) error) (any, error) {
+		local.Handle(name, m.needs, func(ctx context.Context, c rpc.Caller, body json.RawMessage, send func(any) error) (any, error) {
 			return s.Serve(ctx, Caller{Name: c.Name(), Access: c.Access}, name, body, send)
 		})
 	}

@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // CheckShown returns an error if the author of a request saw an older state. The error says who changed the state.
-func CheckShown(s core.State, ask op.Request) error {
+func CheckShown(s core.State, ask api.Request) error {
 	change := ""
 	switch ask.Kind {
 	case core.RequestDrain, core.RequestUndrain:
@@ -24,7 +24,7 @@ func CheckShown(s core.State, ask op.Request) error {
 	if change == "" {
 		return nil
 	}
-	return api.Refuse("%s. Nothing was done: check the new state first", change)
+	return rpc.Refuse("%s. Nothing was done: check the new state first", change)
 }
 
 func clockOf(e core.Event) string { return e.Wall.Local().Format("15:04") }
@@ -47,7 +47,7 @@ func requestSince(s core.State, shown uint64, kinds ...core.RequestKind) string 
 
 // moveSince returns a sentence about who has moved a service whose holder or epoch differs from what was shown, or
 // "".
-func moveSince(s core.State, name core.ServiceName, shown op.Shown) string {
+func moveSince(s core.State, name core.ServiceName, shown api.Shown) string {
 	svc, known := s.Services[name]
 	holder := core.NodeName("no node")
 	if svc.Grant != nil {

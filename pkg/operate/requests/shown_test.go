@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
@@ -15,23 +15,23 @@ func TestCheckShown(t *testing.T) {
 		return core.Event{Kind: core.EventRequest, Service: service, Node: node, Reason: string(kind) + " requested by anna (web page) on b"}
 	}
 	started, grant := core.Event{Kind: core.EventStarted, Service: "front"}, core.Event{Kind: core.EventGrant, Service: "front", From: "b", To: "a"}
-	move := op.Request{Kind: core.RequestSwitchover, Service: "front", Shown: op.Shown{Holder: "b", Epoch: 6}}
+	move := api.Request{Kind: core.RequestSwitchover, Service: "front", Shown: api.Shown{Holder: "b", Epoch: 6}}
 	at := " at " + reporttest.StartTime.Add(time.Minute).Local().Format("15:04")
 	for name, c := range map[string]struct {
 		events []core.Event
-		ask    op.Request
+		ask    api.Request
 		want   string
 	}{
-		"nothing has changed": {nil, op.Request{Service: "front", Shown: op.Shown{Holder: "a", Epoch: 7}}, ""},
-		"nothing was shown":   {[]core.Event{asked(core.RequestDrain, "", "a")}, op.Request{Kind: core.RequestDrain, Node: "b"}, ""},
+		"nothing has changed": {nil, api.Request{Service: "front", Shown: api.Shown{Holder: "a", Epoch: 7}}, ""},
+		"nothing was shown":   {[]core.Event{asked(core.RequestDrain, "", "a")}, api.Request{Kind: core.RequestDrain, Node: "b"}, ""},
 		"a switchover":        {[]core.Event{started, asked(core.RequestSwitchover, "front", ""), grant, started}, move, "anna moved front to a" + at},
 		"a drain":             {[]core.Event{started, asked(core.RequestDrain, "", "b"), grant}, move, "anna moved front to a" + at},
 		"a failover":          {[]core.Event{asked(core.RequestRestart, "front", ""), started, grant, started}, move, "keepone moved front to a" + at},
-		"there and back":      {nil, op.Request{Service: "front", Shown: op.Shown{Holder: "a", Epoch: 5}}, "front is on a at epoch 7"},
-		"two drains":          {[]core.Event{started, asked(core.RequestDrain, "", "a")}, op.Request{Kind: core.RequestDrain, Node: "b", Shown: op.Shown{Event: 1}}, "anna drained a" + at},
+		"there and back":      {nil, api.Request{Service: "front", Shown: api.Shown{Holder: "a", Epoch: 5}}, "front is on a at epoch 7"},
+		"two drains":          {[]core.Event{started, asked(core.RequestDrain, "", "a")}, api.Request{Kind: core.RequestDrain, Node: "b", Shown: api.Shown{Event: 1}}, "anna drained a" + at},
 		"maintenance mode": {
 			[]core.Event{started, asked(core.RequestMaintenance, "", "")},
-			op.Request{Kind: core.RequestMaintenanceOff, Shown: op.Shown{Event: 1}},
+			api.Request{Kind: core.RequestMaintenanceOff, Shown: api.Shown{Event: 1}},
 			"anna started or extended maintenance mode" + at,
 		},
 	} {

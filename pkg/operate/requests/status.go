@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -27,7 +27,7 @@ func (s *Server) snapshot(ctx context.Context, _ Caller, _ json.RawMessage, _ fu
 	facts := s.Facts(ctx)
 	state := s.AwaitState(ctx, facts.StateTime)
 	s.AddLocal(ctx, &facts, state.Spec)
-	return op.Snapshot{State: s.Public(state), Facts: facts}, nil
+	return api.Snapshot{State: s.Public(state), Facts: facts}, nil
 }
 
 // awaitLeader waits until a leader is known, until leaderTimeout after the start of this daemon.
@@ -126,7 +126,7 @@ const SettleTimeout = 5 * time.Second
 
 // SettledFacts returns the facts of a leader that has received heartbeats from every live node. A new leader may
 // mistake healthy nodes for dead ones.
-func (s *Server) SettledFacts(ctx context.Context) op.Facts {
+func (s *Server) SettledFacts(ctx context.Context) api.Facts {
 	for began := clock.Now(ctx); ; {
 		seen := s.Facts(ctx)
 		if seen.View.Settled || clock.Since(ctx, began) >= SettleTimeout || clock.Pause(ctx, 50*time.Millisecond) != nil {
@@ -139,7 +139,7 @@ func (s *Server) SettledFacts(ctx context.Context) op.Facts {
 const forecastTimeout = 20 * time.Second
 
 // WithForecast returns the facts, or newer ones if Pacemaker's scheduler has not finished its forecast yet.
-func (s *Server) WithForecast(ctx context.Context, seen op.Facts) op.Facts {
+func (s *Server) WithForecast(ctx context.Context, seen api.Facts) api.Facts {
 	const interval = 200 * time.Millisecond
 	for began := clock.Now(ctx); seen.AwaitsForecast() && clock.Since(ctx, began) < forecastTimeout; {
 		if clock.Pause(ctx, interval) != nil {

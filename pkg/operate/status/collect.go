@@ -8,10 +8,10 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Method is the method of the node protocol that returns the leader's facts to a member.
@@ -53,20 +53,20 @@ type Collector struct {
 	Voters      func() []core.NodeName
 	BMCProblems func([]core.NodeSpec) map[core.NodeName]string // that this node has found
 	ClockSynced func() *bool
-	Leaving     func() bool                                                            // reports whether this machine is shutting down
-	Certificate op.Validity                                                            // of this node
-	Booting     func() []core.ServiceName                                              // see op.Own
-	AskLeader   func(ctx context.Context, leader core.NodeName, facts *op.Facts) error // calls Method on the leader
-	AddOwn      []func(*op.Own)                                                        // of features
-	AddFacts    func(*op.Facts, core.Spec)                                             // of another cluster manager
+	Leaving     func() bool                                                             // reports whether this machine is shutting down
+	Certificate api.Validity                                                            // of this node
+	Booting     func() []core.ServiceName                                               // see api.Own
+	AskLeader   func(ctx context.Context, leader core.NodeName, facts *api.Facts) error // calls Method on the leader
+	AddOwn      []func(*api.Own)                                                        // of features
+	AddFacts    func(*api.Facts, core.Spec)                                             // of another cluster manager
 
 	Members     Members
 	EndedLeases EndedLeases
 }
 
 // Own returns what this node reports about itself.
-func (c *Collector) Own() op.Own {
-	own := op.Own{
+func (c *Collector) Own() api.Own {
+	own := api.Own{
 		Links: c.Links, ClockSynced: c.ClockSynced(), Ended: c.EndedLeases.All(time.Now()), Certificate: c.Certificate,
 		ShuttingDown: c.Leaving(), Booting: c.Booting(),
 	}
@@ -77,11 +77,11 @@ func (c *Collector) Own() op.Own {
 }
 
 // Best returns the leader's facts, or this node's own if no leader responds.
-func (c *Collector) Best(ctx context.Context) op.Facts {
+func (c *Collector) Best(ctx context.Context) api.Facts {
 	ctx, cancel := context.WithTimeout(ctx, Limit)
 	defer cancel()
 	if leader := c.Replica.Leader(); leader != "" {
-		var facts op.Facts
+		var facts api.Facts
 		if err := c.AskLeader(ctx, leader, &facts); err == nil {
 			facts.Self, facts.Activity = c.Self, c.Agent.Health()
 			return facts
@@ -93,9 +93,9 @@ func (c *Collector) Best(ctx context.Context) op.Facts {
 }
 
 // Serve returns the leader's facts to a member. Quorum is set only if the leader has verified it.
-func (c *Collector) Serve(ctx context.Context) (op.Facts, error) {
+func (c *Collector) Serve(ctx context.Context) (api.Facts, error) {
 	if !c.Replica.Leads() {
-		return op.Facts{}, errors.New("this node is not the leader")
+		return api.Facts{}, errors.New("this node is not the leader")
 	}
 	facts := c.here()
 	facts.Quorum = c.Replica.VerifyQuorum(ctx) == nil
@@ -103,9 +103,9 @@ func (c *Collector) Serve(ctx context.Context) (op.Facts, error) {
 }
 
 // here returns what this node sees itself.
-func (c *Collector) here() op.Facts {
+func (c *Collector) here() api.Facts {
 	state, now := c.Replica.State(), boottime.Now()
-	f := op.Facts{
+	f := api.Facts{
 		StateTime: state.Now, Self: c.Self, Activity: c.Agent.Health(), Leader: c.Replica.Leader(), Now: c.Replica.Now(), At: time.Now(),
 		View: c.Observer.View(state, now, c.Voters()),
 		BMC:  map[core.NodeName]string{}, Links: map[core.NodeName]map[int]time.Duration{},

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // EndedLeases remembers when the guard stopped or paused a service on this node because its lease had expired. The next run
@@ -74,12 +74,12 @@ func (e *EndedLeases) keep(service core.ServiceName, end leaseEnd) {
 }
 
 // All returns the newest lease expiry of each service.
-func (e *EndedLeases) All(now time.Time) map[core.ServiceName]op.LeaseEnding {
+func (e *EndedLeases) All(now time.Time) map[core.ServiceName]api.LeaseEnding {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	all := map[core.ServiceName]op.LeaseEnding{}
+	all := map[core.ServiceName]api.LeaseEnding{}
 	for name, end := range e.ends {
-		all[name] = op.LeaseEnding{Epoch: end.epoch, Ago: now.Sub(end.at), PausedFor: end.pausedFor}
+		all[name] = api.LeaseEnding{Epoch: end.epoch, Ago: now.Sub(end.at), PausedFor: end.pausedFor}
 	}
 	return all
 }
@@ -88,7 +88,7 @@ func (e *EndedLeases) All(now time.Time) map[core.ServiceName]op.LeaseEnding {
 const guardTimeout = time.Second
 
 // Guarded returns the services that this node's guard knows, or nil if the guard does not respond.
-func Guarded(ctx context.Context, runDir string) map[core.ServiceName]op.Guarded {
+func Guarded(ctx context.Context, runDir string) map[core.ServiceName]api.Guarded {
 	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()
 	client, err := guard.Dial(runDir)
@@ -100,9 +100,9 @@ func Guarded(ctx context.Context, runDir string) map[core.ServiceName]op.Guarded
 	if err != nil {
 		return nil
 	}
-	all := map[core.ServiceName]op.Guarded{}
+	all := map[core.ServiceName]api.Guarded{}
 	for _, s := range status.Services {
-		all[s.Service] = op.Guarded{
+		all[s.Service] = api.Guarded{
 			Epoch: s.Epoch, Attempt: s.Run, Lease: s.Lease,
 			Stopped: s.State == guard.ServiceContained.String(), Paused: s.State == guard.ServicePaused.String(),
 		}

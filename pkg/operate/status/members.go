@@ -4,14 +4,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Reported is the part of a node's report that only a status shows.
 type Reported struct {
-	Own        op.Own
+	Own        api.Own
 	Probes     map[core.ServiceName][]core.FailedProbe // failing probes
 	ClockAhead *time.Duration                          // relative to this node's wall clock; nil from an older version
 }
@@ -53,12 +53,12 @@ func (m *Members) LeaseEnds(now boottime.Time, cluster core.Time) []core.LeaseEn
 }
 
 // add adds the reports to the facts. Failing probes count only while their node reports.
-func (m *Members) add(f *op.Facts) {
+func (m *Members) add(f *api.Facts) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	f.Own = map[core.NodeName]op.Own{}
+	f.Own = map[core.NodeName]api.Own{}
 	f.Clocks = map[core.NodeName]time.Duration{}
-	f.Failing = op.FailedProbes{}
+	f.Failing = api.FailedProbes{}
 	for name, r := range m.newest {
 		f.Own[name] = r.Own
 		if r.ClockAhead != nil {

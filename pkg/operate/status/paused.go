@@ -1,13 +1,13 @@
 package status
 
 import (
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // addPaused adds the services that each online node has paused. It uses heartbeats, because reports need a leader.
-func (c *Collector) addPaused(f *op.Facts) {
+func (c *Collector) addPaused(f *api.Facts) {
 	for name, node := range f.View.Nodes {
 		heartbeat, _, _ := c.Observer.Beat(name)
 		for _, held := range heartbeat.Services {

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestLeaseEndIsRemembered: the end of a lease is known after the next run has replaced its record.
@@ -40,8 +40,8 @@ func TestLeaseEndIsRemembered(t *testing.T) {
 func TestLeaseEndInClusterTime(t *testing.T) {
 	const second = core.Time(time.Second)
 	var m Members
-	ended := map[core.ServiceName]op.LeaseEnding{"one": {Epoch: 5, Ago: 10 * time.Second}}
-	m.Set("a", Reported{Own: op.Own{Ended: ended}}, boottime.Time(100*time.Second))
+	ended := map[core.ServiceName]api.LeaseEnding{"one": {Epoch: 5, Ago: 10 * time.Second}}
+	m.Set("a", Reported{Own: api.Own{Ended: ended}}, boottime.Time(100*time.Second))
 	ends := m.LeaseEnds(boottime.Time(102*time.Second), 1000*second)
 	if len(ends) != 1 || ends[0] != (core.LeaseEnd{Service: "one", Node: "a", Epoch: 5, At: 988 * second}) {
 		t.Errorf("%+v", ends)
@@ -55,7 +55,7 @@ func TestReportsOfTheSilent(t *testing.T) {
 	for _, node := range []core.NodeName{"a", "b"} {
 		m.Set(node, Reported{Probes: map[core.ServiceName][]core.FailedProbe{"one": {{Probe: "tcp:1"}}}, ClockAhead: &ahead}, 0)
 	}
-	f := op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": {Report: &core.Report{}}, "b": {}}}}
+	f := api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": {Report: &core.Report{}}, "b": {}}}}
 	m.add(&f)
 	if len(f.Failing["a"]["one"]) != 1 || len(f.Failing["b"]) != 0 || f.Clocks["b"] != ahead {
 		t.Errorf("%+v", f)

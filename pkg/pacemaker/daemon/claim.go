@@ -5,24 +5,24 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
 func errNotCurrent() error {
-	return &api.Error{Code: api.CodeNoQuorum, Message: "keeponed has just started and does not know the cluster's state yet: try again in a moment"}
+	return &rpc.Error{Code: rpc.CodeNoQuorum, Message: "keeponed has just started and does not know the cluster's state yet: try again in a moment"}
 }
 
 // MayClaim refuses a claim that can never be met.
 func MayClaim(spec core.Spec, ask pacemaker.Claim) error {
 	switch {
 	case spec.Manager != core.ManagerPacemaker:
-		return api.Refuse(`the cluster document has manager = %q, so keepone starts the services itself and Pacemaker can't: see /usr/share/doc/keepone/pacemaker.md to change it`, spec.Manager)
+		return rpc.Refuse(`the cluster document has manager = %q, so keepone starts the services itself and Pacemaker can't: see /usr/share/doc/keepone/pacemaker.md to change it`, spec.Manager)
 	case spec.Service(ask.Service) == nil:
-		return api.Refuse("the cluster document has no service %q", ask.Service)
+		return rpc.Refuse("the cluster document has no service %q", ask.Service)
 	case ask.Stage != core.StageRunning && ask.Stage != core.StagePromoted:
-		return api.Refuse("unknown stage %q: the resource agent and keeponed have different versions", ask.Stage)
+		return rpc.Refuse("unknown stage %q: the resource agent and keeponed have different versions", ask.Stage)
 	}
 	return nil
 }
@@ -45,13 +45,13 @@ func (n *Node) awaitClaimed(ctx context.Context, ask pacemaker.Claim, progress f
 		case met:
 			return *state.Services[ask.Service].Grant, nil
 		case failure.ID > failed:
-			return core.Grant{}, api.Refuse("%s", failure.Reason) // Pacemaker decides which node is next
+			return core.Grant{}, rpc.Refuse("%s", failure.Reason) // Pacemaker decides which node is next
 		case n.isIsolated(ask.Service):
-			return core.Grant{}, api.Refuse("%s", reasonIsolated)
+			return core.Grant{}, rpc.Refuse("%s", reasonIsolated)
 		case clock.Since(ctx, progressed) >= state.Spec.Service(ask.Service).ManagedStartLimit():
 			// Pacemaker's own timeout is longer, to allow for a rollback, and Pacemaker does nothing else
 			// meanwhile.
-			return core.Grant{}, &api.Error{Code: api.CodeTimeout, Message: text}
+			return core.Grant{}, &rpc.Error{Code: rpc.CodeTimeout, Message: text}
 		case text != reported:
 			reported = text
 			if err := progress(text); err != nil {
@@ -73,15 +73,15 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 	ours := g != nil && g.Node == n.Name && g.BootID == n.BootID
 	switch node := state.Nodes[n.Name]; {
 	case !ours && node.State == core.NodeFenced && node.BootID == n.BootID:
-		return false, "", api.Refuse("this node counts as fenced (%s): reboot it, then it can run services again", node.Reason)
+		return false, "", rpc.Refuse("this node counts as fenced (%s): reboot it, then it can run services again", node.Reason)
 	case !ours && !state.Spec.MayHold(n.Name, ask.Service): // the document may have changed since the claim began
-		return false, "", api.Refuse("this node is not eligible for %s according to the cluster document", ask.Service)
+		return false, "", rpc.Refuse("this node is not eligible for %s according to the cluster document", ask.Service)
 	case !ours && node.Standby: // a drain can commit after Pacemaker has scheduled the start
-		return false, "", api.Refuse("this node is drained: run `keepone undrain %s` to allow services on it", n.Name)
+		return false, "", rpc.Refuse("this node is drained: run `keepone undrain %s` to allow services on it", n.Name)
 	case !ours && n.hasOutdatedVolume(g, ask):
-		return false, "", api.Refuse("%s has moved to %s, so its container can't start on the volume that is still mapped here", ask.Service, g.Node)
+		return false, "", rpc.Refuse("%s has moved to %s, so its container can't start on the volume that is still mapped here", ask.Service, g.Node)
 	case g == nil && state.Maintenance.On && service.Stopped: // as in a shutdown, which a pending start would hold up
-		return false, "", api.Refuse("keepone has stopped %s, and maintenance mode is on", ask.Service)
+		return false, "", rpc.Refuse("keepone has stopped %s, and maintenance mode is on", ask.Service)
 	case g == nil && state.Maintenance.On:
 		return false, "waiting for permission to start: maintenance mode is on, so no service starts until it is turned off", nil
 	case g == nil && service.Blocked != "":
@@ -93,7 +93,7 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 	case g.Phase == core.PhaseFailed && !g.Staged && n.present(*g, ask):
 		// The start failed before this claim. A restart of keeponed interrupted the earlier claim, and the agent
 		// has repeated it.
-		return false, "", api.Refuse("%s", lastFailure(state, ask.Service, n.Name).Reason)
+		return false, "", rpc.Refuse("%s", lastFailure(state, ask.Service, n.Name).Reason)
 	case g.Phase != core.PhaseRunning && (g.Phase != core.PhasePromoted || ask.Stage != core.StagePromoted):
 		return false, fmt.Sprintf("assigned to this node (epoch %d, %s)", g.Epoch, g.Phase), nil
 	}

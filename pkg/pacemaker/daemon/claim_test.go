@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -42,7 +42,7 @@ func TestClaimLastsWhileTheVolumeIsRolledBack(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			_, err := n.awaitClaimed(ctx, pacemaker.Claim{Service: "one"}, func(string) error { return nil })
-			if took := time.Since(began) - lasts; api.CodeOf(err) != api.CodeTimeout || took < 3*time.Minute || took > 4*time.Minute {
+			if took := time.Since(began) - lasts; rpc.CodeOf(err) != rpc.CodeTimeout || took < 3*time.Minute || took > 4*time.Minute {
 				t.Errorf("after a rollback of %s it ended %s later: %v", lasts, took, err)
 			}
 		})
@@ -76,7 +76,7 @@ func TestContainerOnAnOutdatedVolumeIsRefused(t *testing.T) {
 		grant := &core.Grant{Node: "b", BootID: "boot/b1", Epoch: c.epoch, Phase: core.PhaseStarting, Staged: c.staged}
 		state := core.State{Spec: eligible("a"), Services: map[core.ServiceName]core.Service{"one": {Grant: grant}}}
 		met, _, err := n.claimMet(state, pacemaker.Claim{Service: "one", Stage: c.stage})
-		refused := api.IsRefused(err) && strings.Contains(err.Error(), "has moved to b")
+		refused := rpc.IsRefused(err) && strings.Contains(err.Error(), "has moved to b")
 		if met || refused != c.refused {
 			t.Errorf("%s: met %t, %v", name, met, err)
 		}
@@ -100,7 +100,7 @@ func TestClaimOnADrainedNode(t *testing.T) {
 			Services: map[core.ServiceName]core.Service{"one": {Grant: c.grant}},
 		}
 		met, _, err := n.claimMet(state, pacemaker.Claim{Service: "one"})
-		if met || api.IsRefused(err) != c.refused {
+		if met || rpc.IsRefused(err) != c.refused {
 			t.Errorf("%s: met %t, %v", name, met, err)
 		}
 	}
@@ -120,7 +120,7 @@ func TestClaimDoesNotHoldUpAShutdown(t *testing.T) {
 			Services:    map[core.ServiceName]core.Service{"one": {Stopped: c.isStopped}},
 		}
 		met, _, err := n.claimMet(state, pacemaker.Claim{Service: "one"})
-		if met || api.IsRefused(err) != c.isRefused {
+		if met || rpc.IsRefused(err) != c.isRefused {
 			t.Errorf("%s: met %t, %v", name, met, err)
 		}
 	}
@@ -139,7 +139,7 @@ func TestClaimOnARemovedNodeFailsEarly(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		_, err := n.Claim(ctx, pacemaker.Claim{Service: "one"}, nil)
-		if took := time.Since(began); api.CodeOf(err) != api.CodeTimeout || took != catchUpTimeout {
+		if took := time.Since(began); rpc.CodeOf(err) != rpc.CodeTimeout || took != catchUpTimeout {
 			t.Errorf("%v after %s", err, took)
 		}
 	})

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -64,18 +64,18 @@ func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, fol
 				return fenced, nil
 			}
 			if r.State != core.RequestOpen {
-				return pacemaker.Fenced{}, api.Refuse("%s is not fenced: %s%s", r.Node, r.Answer, f.clientScopeNote(ctx, state, r))
+				return pacemaker.Fenced{}, rpc.Refuse("%s is not fenced: %s%s", r.Node, r.Answer, f.clientScopeNote(ctx, state, r))
 			}
 		}
 		if _, err := clock.Wait(ctx, followEvery, changed); err != nil {
-			return pacemaker.Fenced{}, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf("%s is not fenced yet, and the cluster continues to try: %v%s",
+			return pacemaker.Fenced{}, &rpc.Error{Code: rpc.CodeUnknown, Message: fmt.Sprintf("%s is not fenced yet, and the cluster continues to try: %v%s",
 				ask.Node, context.Cause(ctx), f.clientScopeNote(context.WithoutCancel(ctx), state, r))}
 		}
 	}
 }
 
 func errNoLeader() error {
-	return &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so nothing was done"}
+	return &rpc.Error{Code: rpc.CodeNoQuorum, Message: "there is no leader, so nothing was done"}
 }
 
 // holdBack returns when a request may be committed. It returns a proof if one of client scope has made that unnecessary.
@@ -104,7 +104,7 @@ func (f Fencing) holdBack(ctx context.Context, node core.NodeName, follow Follow
 		follow.Say(fmt.Sprintf("%s is not powered off, because %s", node, verdict.Reason))
 		_, _ = clock.Wait(ctx, followEvery, changed)
 	}
-	return pacemaker.Fenced{}, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf("%s is not fenced yet: `keepone status` shows why", node)}
+	return pacemaker.Fenced{}, &rpc.Error{Code: rpc.CodeUnknown, Message: fmt.Sprintf("%s is not fenced yet: `keepone status` shows why", node)}
 }
 
 // nodeProof returns the proof that completed a request. It reads the BMC again if the proof is old, because an
@@ -119,7 +119,7 @@ func (f Fencing) nodeProof(ctx context.Context, state core.State, r core.Request
 	defer cancel()
 	power, err := f.Power(ctx, r.Node)
 	if err == nil && power == ipmi.On {
-		return pacemaker.Fenced{}, api.Refuse(
+		return pacemaker.Fenced{}, rpc.Refuse(
 			"%s, but its BMC reports that it is on now, and it sends no heartbeats: start keepone-guard there or power it off, then try again", r.Answer)
 	}
 	text := r.Answer

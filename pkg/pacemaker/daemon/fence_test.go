@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -180,10 +180,10 @@ func (a *answer) want(t *testing.T, proof core.ProofKind, scope core.Scope, says
 	}
 }
 
-func (a *answer) refused(t *testing.T, code api.Code, says string) {
+func (a *answer) refused(t *testing.T, code rpc.Code, says string) {
 	t.Helper()
 	synctest.Wait()
-	if a.err == nil || api.CodeOf(a.err) != code || !strings.Contains(a.err.Error(), says) {
+	if a.err == nil || rpc.CodeOf(a.err) != code || !strings.Contains(a.err.Error(), says) {
 		t.Errorf("%+v, %v; want %s that says %q", a.fenced, a.err, code, says)
 	}
 }
@@ -231,7 +231,7 @@ func TestOffAlready(t *testing.T) {
 				got := c.begin(t.Context(), c.fencing(row.power, false))
 				c.decide()
 				if row.fails {
-					got.refused(t, api.CodeRefused, row.says)
+					got.refused(t, rpc.CodeRefused, row.says)
 				} else {
 					got.want(t, core.ProofBMCOff, core.ScopeNode, row.says)
 				}
@@ -259,7 +259,7 @@ func TestClientScope(t *testing.T) {
 			t.Fatalf("answered: %+v, %v", wary.fenced, wary.err)
 		}
 		cancel(errors.New("time is up"))
-		wary.refused(t, api.CodeUnknown, "client scope")
+		wary.refused(t, rpc.CodeUnknown, "client scope")
 	})
 }
 
@@ -274,8 +274,8 @@ func TestFenceFails(t *testing.T) {
 			c.pass(time.Minute)
 			c.decide()
 		}
-		got.refused(t, api.CodeRefused, "bmc: dead")
+		got.refused(t, rpc.CodeRefused, "bmc: dead")
 		c.leaderless = true
-		c.begin(t.Context(), c.fencing(ipmi.On, false)).refused(t, api.CodeNoQuorum, "nothing was done")
+		c.begin(t.Context(), c.fencing(ipmi.On, false)).refused(t, rpc.CodeNoQuorum, "nothing was done")
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 )
@@ -125,12 +125,12 @@ func (m *Maintenance) set(ctx context.Context, on bool) error {
 // Serve sets maintenance-mode for the leader, whose own Pacemaker does not run.
 func (m *Maintenance) Serve(ctx context.Context, from core.NodeName, ask SetMode) error {
 	if from != m.Replica.Leader() {
-		return api.Refuse("%s is not the leader", from)
+		return rpc.Refuse("%s is not the leader", from)
 	}
 	if !ask.On {
 		m.settle(ctx)
 		if m.Replica.State().Maintenance.On {
-			return api.Refuse("maintenance mode has been turned on again")
+			return rpc.Refuse("maintenance mode has been turned on again")
 		}
 	}
 	return m.Mode.Set(ctx, ask.On)

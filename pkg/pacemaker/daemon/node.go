@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -181,7 +181,7 @@ func (n *Node) Claim(ctx context.Context, ask pacemaker.Claim, progress func(str
 	case err != nil:
 		return pacemaker.Claimed{}, errNotCurrent()
 	case which == clock.None:
-		return pacemaker.Claimed{}, &api.Error{Code: api.CodeTimeout, Message: "keeponed has reached no leader since its start: see `keepone status`"}
+		return pacemaker.Claimed{}, &rpc.Error{Code: rpc.CodeTimeout, Message: "keeponed has reached no leader since its start: see `keepone status`"}
 	}
 	if err := MayClaim(n.Replica.State().Spec, ask); err != nil {
 		return pacemaker.Claimed{}, err

@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // I10: Pacemaker wants a node fenced within three seconds of its last packet. This file holds that request back for as long as
@@ -33,7 +33,7 @@ const (
 // Patience decides how long Pacemaker's requests for a fence wait. Set all exported fields.
 type Patience struct {
 	Tools  Tools
-	Facts  func(context.Context) op.Facts // the leader's
+	Facts  func(context.Context) api.Facts // the leader's
 	Impact func(context.Context, core.State, core.NodeName) core.Impact
 	Now    func() core.Time
 
@@ -109,7 +109,7 @@ func (h *heldRequest) check(ctx context.Context, state *core.State) (core.Verdic
 		return h.checkLost(ctx, state, status)
 	case !seen.Unclean:
 		h.record(h.node, core.Verdict{})
-		return core.Verdict{}, api.Refuse("%s is not fenced, because it is back in the cluster", h.node)
+		return core.Verdict{}, rpc.Refuse("%s is not fenced, because it is back in the cluster", h.node)
 	}
 	return h.awaitRejoin(state, isMember), nil
 }

@@ -6,12 +6,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
@@ -57,12 +57,12 @@ func (l *lostNode) patience(c *committed) *Patience {
 	online := c.live["b"]
 	return &Patience{
 		Tools: l, Now: now,
-		Facts: func(context.Context) op.Facts {
+		Facts: func(context.Context) api.Facts {
 			c.live["b"] = online
 			if !l.isPast(l.heardAt) {
 				c.live["b"] = core.NodeView{Live: core.LiveDown, Silent: time.Since(l.began)}
 			}
-			return op.Facts{Quorum: true, Now: now(), View: core.View{Self: "a", Settled: true, Nodes: c.live}}
+			return api.Facts{Quorum: true, Now: now(), View: core.View{Self: "a", Settled: true, Nodes: c.live}}
 		},
 		Impact: func(context.Context, core.State, core.NodeName) core.Impact {
 			time.Sleep(l.impactTakes)
@@ -77,22 +77,22 @@ func TestRequestOfPacemakerWaits(t *testing.T) {
 	working := core.Impact{WorkingDisk: "one/one-7"}
 	for name, c := range map[string]struct {
 		node  lostNode
-		want  api.Code
+		want  rpc.Code
 		after time.Duration
 		rule  core.GateRule // in the status afterwards
 	}{
 		"it hangs":                         {lostNode{}, isCommitted, 60 * s, ""},
-		"its port opens":                   {lostNode{heardAt: 50 * s, memberAt: 53 * s, cleanAt: 55 * s}, api.CodeRefused, 55 * s, ""},
-		"it returns while Ceph is queried": {lostNode{impactTakes: 20 * s, heardAt: 70 * s, memberAt: 85 * s, cleanAt: 85 * s}, api.CodeRefused, 85 * s, ""},
+		"its port opens":                   {lostNode{heardAt: 50 * s, memberAt: 53 * s, cleanAt: 55 * s}, rpc.CodeRefused, 55 * s, ""},
+		"it returns while Ceph is queried": {lostNode{impactTakes: 20 * s, heardAt: 70 * s, memberAt: 85 * s, cleanAt: 85 * s}, rpc.CodeRefused, 85 * s, ""},
 		"it boots without corosync":        {lostNode{rebootedAt: 30 * s, heardAt: 30 * s}, isCommitted, 30*s + startTime, ""},
-		"its VMs work":                     {lostNode{impact: working}, api.CodeUnknown, timeout, core.RuleVMsWork},
-		"Ceph does not respond":            {lostNode{impact: core.Impact{Failure: "timeout"}}, api.CodeUnknown, timeout, core.RuleNoResponse},
+		"its VMs work":                     {lostNode{impact: working}, rpc.CodeUnknown, timeout, core.RuleVMsWork},
+		"Ceph does not respond":            {lostNode{impact: core.Impact{Failure: "timeout"}}, rpc.CodeUnknown, timeout, core.RuleNoResponse},
 		"an administrator fences it":       {lostNode{impact: working, demandedAt: 9 * s}, isCommitted, 9 * s, ""},
 		"a stop has failed":                {lostNode{impact: working, heardAt: s, memberAt: s}, isCommitted, s + rejoinTime, ""},
-		"only corosync has lost it":        {lostNode{heardAt: s, serviceRuns: true}, api.CodeUnknown, timeout, core.RuleNoGain},
-		"and the service is disabled":      {lostNode{heardAt: s, targetRole: "Stopped"}, api.CodeUnknown, timeout, core.RuleNoGain},
+		"only corosync has lost it":        {lostNode{heardAt: s, serviceRuns: true}, rpc.CodeUnknown, timeout, core.RuleNoGain},
+		"and the service is disabled":      {lostNode{heardAt: s, targetRole: "Stopped"}, rpc.CodeUnknown, timeout, core.RuleNoGain},
 		"and the service is down":          {lostNode{heardAt: s}, isCommitted, s + rejoinTime, ""},
-		"and its VMs work":                 {lostNode{heardAt: s, impact: working}, api.CodeUnknown, timeout, core.RuleVMsWork},
+		"and its VMs work":                 {lostNode{heardAt: s, impact: working}, rpc.CodeUnknown, timeout, core.RuleVMsWork},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := newCommitted(t)
@@ -106,13 +106,13 @@ func TestRequestOfPacemakerWaits(t *testing.T) {
 			c.node.began = time.Now()
 			f := cluster.fencing(ipmi.On, false)
 			f.Patience = c.node.patience(cluster)
-			f.Commit = func(context.Context, core.Command) error { return &api.Error{Code: isCommitted} }
+			f.Commit = func(context.Context, core.Command) error { return &rpc.Error{Code: isCommitted} }
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 
 			_, err := f.Run(ctx, pacemaker.Fence{Node: "b", SpareVMs: true}, "token", &answer{})
-			if took := time.Since(c.node.began); api.CodeOf(err) != c.want || took != c.after {
-				t.Errorf("%s: %s after %s, want %s after %s", name, api.CodeOf(err), took, c.want, c.after)
+			if took := time.Since(c.node.began); rpc.CodeOf(err) != c.want || took != c.after {
+				t.Errorf("%s: %s after %s, want %s after %s", name, rpc.CodeOf(err), took, c.want, c.after)
 			}
 			if got := f.Patience.Spared()["b"].Rule; got != c.rule {
 				t.Errorf("%s: the status has the rule %q, want %q", name, got, c.rule)

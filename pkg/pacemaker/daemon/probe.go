@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -25,7 +25,7 @@ func (n *Node) Probe(ctx context.Context, ask pacemaker.Probe) (pacemaker.Probed
 	state := n.Replica.State()
 	spec := state.Spec.Service(ask.Service)
 	if spec == nil {
-		return pacemaker.Probed{}, api.Refuse("the cluster document has no service %q", ask.Service)
+		return pacemaker.Probed{}, rpc.Refuse("the cluster document has no service %q", ask.Service)
 	}
 	reason := n.problem(ctx, *spec, ask.Depth)
 	return probed(ctx, ask.Service, reason)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -16,7 +17,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
@@ -52,7 +52,7 @@ func Register(d *feature.Daemon) {
 			return d.Impact(ctx, state, node)
 		},
 	}
-	d.Own = append(d.Own, func(own *op.Own) { pacemaker.OwnSpared.Set(&own.Extra, patience.Spared()) })
+	d.Own = append(d.Own, func(own *api.Own) { pacemaker.OwnSpared.Set(&own.Extra, patience.Spared()) })
 	fencing := Fencing{
 		Patience: patience,
 		Replica:  cluster, Commit: d.Requests.Commit, Power: d.Power.Read, ClientScope: monitor.ClientScopeEnough,
@@ -93,14 +93,14 @@ func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Mai
 			node.Verdicts.Set(boottime.Now(), v)
 			return nil
 		},
-		AddFacts: func(f *op.Facts, spec core.Spec) {
+		AddFacts: func(f *api.Facts, spec core.Spec) {
 			f.View.CorosyncQuorate = monitor.Quorate()
 			var both sync.WaitGroup // each may wait for statusTimeout
 			both.Go(func() { f.Forecast = forecasts.current(context.Background()) })
 			pacemaker.FactsOf.Set(&f.Extra, monitor.Facts(spec))
 			both.Wait()
 		},
-		CorrectFacts: func(f *op.Facts, spec core.Spec) {
+		CorrectFacts: func(f *api.Facts, spec core.Spec) {
 			pacemaker.FactsOf.Set(&f.Extra, monitor.FactsFromHere(pacemaker.FactsOf.Of(f.Extra), spec))
 			if err := f.Forecast.Err(); err != nil && !whatif.IsTemporary(err) && f.Leader != d.File.Name {
 				f.Forecast = forecasts.current(context.Background()) // Pacemaker may be stopped on the leader only

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
@@ -51,12 +51,12 @@ type Orders interface {
 
 // Requests returns the requests.Server.Manager that has Pacemaker carry out operators' requests. It does not ask
 // Pacemaker's scheduler first, as a daemon does.
-func Requests(orders Orders) func(context.Context, requests.Request) (op.Answer, error) {
+func Requests(orders Orders) func(context.Context, requests.Request) (api.Answer, error) {
 	return checkedRequests(orders, nil)
 }
 
-func checkedRequests(orders Orders, findObstacle obstacleFinder) func(context.Context, requests.Request) (op.Answer, error) {
-	return func(ctx context.Context, r requests.Request) (op.Answer, error) {
+func checkedRequests(orders Orders, findObstacle obstacleFinder) func(context.Context, requests.Request) (api.Answer, error) {
+	return func(ctx context.Context, r requests.Request) (api.Answer, error) {
 		return request{Request: r, crm: orders, findObstacle: findObstacle}.withPacemaker(ctx)
 	}
 }
@@ -76,7 +76,7 @@ type request struct {
 //	stop and start of a shutdown:     keepone does it, while Pacemaker is in maintenance-mode. The CIB keeps what
 //	                                  operators have enabled, and a low battery does not wait for corosync.
 //	fence and others:                 keepone does it, as without Pacemaker.
-func (r request) withPacemaker(ctx context.Context) (op.Answer, error) {
+func (r request) withPacemaker(ctx context.Context) (api.Answer, error) {
 	isStopOrStart := r.Kind == core.RequestStop || r.Kind == core.RequestStart
 	if isStopOrStart && history.PlanOf(r.By) == history.PlanPower {
 		return r.CommitAndFollow(ctx)
@@ -85,14 +85,14 @@ func (r request) withPacemaker(ctx context.Context) (op.Answer, error) {
 	switch r.Kind {
 	case core.RequestSwitchover, core.RequestStop, core.RequestStart, core.RequestRestart:
 		if state.Maintenance.On {
-			return op.Answer{}, api.Refuse("maintenance mode is on, so Pacemaker does not change %s: run `keepone maintenance off` first", r.Service)
+			return api.Answer{}, rpc.Refuse("maintenance mode is on, so Pacemaker does not change %s: run `keepone maintenance off` first", r.Service)
 		}
 		if state.Spec.Service(r.Service) == nil {
-			return op.Answer{}, requests.NoService(r.Service)
+			return api.Answer{}, requests.NoService(r.Service)
 		}
 	}
 	if err := r.checkExcluded(state); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	switch r.Kind {
 	case core.RequestSwitchover:
@@ -101,7 +101,7 @@ func (r request) withPacemaker(ctx context.Context) (op.Answer, error) {
 		return r.stop(ctx)
 	case core.RequestStart:
 		if state.RollsBack(r.Service) && state.Services[r.Service].Grant != nil { // the start would undo the stop that the rollback needs
-			return op.Answer{}, api.Refuse("%s is being rolled back, and starts after that", r.Service)
+			return api.Answer{}, rpc.Refuse("%s is being rolled back, and starts after that", r.Service)
 		}
 		return r.start(ctx, state)
 	case core.RequestRestart:
@@ -109,7 +109,7 @@ func (r request) withPacemaker(ctx context.Context) (op.Answer, error) {
 	case core.RequestRollback:
 		return r.rollBack(ctx)
 	case core.RequestFailover:
-		return op.Answer{}, api.Refuse("Pacemaker manages %s: fence its holder with `keepone fence NODE`, then Pacemaker starts it on another node", r.Service)
+		return api.Answer{}, rpc.Refuse("Pacemaker manages %s: fence its holder with `keepone fence NODE`, then Pacemaker starts it on another node", r.Service)
 	case core.RequestDrain:
 		return r.drain(ctx, state)
 	case core.RequestUndrain:
@@ -134,7 +134,7 @@ func (r request) checkExcluded(state core.State) error {
 	for _, service := range moved {
 		o, excluded := state.Excluding(service, core.OperationMove, r.Within)
 		if excluded && (r.Kind != core.RequestDrain || o.Kind == core.OperationUpgrade) {
-			return api.Refuse("%v", core.ExcludedBy(o, core.OperationMove))
+			return rpc.Refuse("%v", core.ExcludedBy(o, core.OperationMove))
 		}
 	}
 	return nil
@@ -146,34 +146,34 @@ func (r request) checkExcluded(state core.State) error {
 //  2. Order the move. Pacemaker adds a constraint for it.
 //  3. Wait until the service answers on the new node.
 //  4. Clear the constraint, which would keep the service there.
-func (r request) switchover(ctx context.Context, state core.State) (op.Answer, error) {
+func (r request) switchover(ctx context.Context, state core.State) (api.Answer, error) {
 	g := state.Services[r.Service].Grant
 	switch {
 	case g == nil:
-		return op.Answer{}, api.Refuse("%s is not running on any node, so it can't move: `crm_mon -1` shows what Pacemaker does with it", r.Service)
+		return api.Answer{}, rpc.Refuse("%s is not running on any node, so it can't move: `crm_mon -1` shows what Pacemaker does with it", r.Service)
 	case g.Node == r.Node:
-		return op.Answer{}, api.Refuse("%s is already on %s", r.Service, g.Node)
+		return api.Answer{}, rpc.Refuse("%s is already on %s", r.Service, g.Node)
 	}
 	wanted, err := r.destinations(ctx, state, g.Node)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	resource, err := r.startable(ctx)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	to, err := r.firstPossible(ctx, resource, wanted)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	if hasWaited, err := r.Quiesce(ctx); hasWaited || err != nil {
 		return r.again(ctx, err)
 	}
 	r.Progress.Say(fmt.Sprintf("Pacemaker: move %s from %s to %s", resource.Resource, g.Node, to))
 	if err := r.crm.Move(context.WithoutCancel(ctx), resource, to, moveLifetime); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
-	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
+	return r.finish(ctx, func(ctx context.Context, r request) (api.Answer, error) {
 		answer, err := r.await(ctx, fmt.Sprintf("%s responds on %s", r.Service, to), func(s core.State) bool {
 			g := s.Services[r.Service].Grant
 			return g != nil && g.Node == to && g.Phase == core.PhaseRunning
@@ -194,7 +194,7 @@ func (r request) destinations(ctx context.Context, state core.State, from core.N
 	eligible := core.Eligibilities(state, seen.View, r.Server.Cluster.Now())[r.Service]
 	if to := r.Node; to != "" {
 		if !eligible[to].OK {
-			return nil, api.Refuse("%s can't run %s: %s", to, r.Service, cmp.Or(eligible[to].Reason, "it is not a member of the cluster"))
+			return nil, rpc.Refuse("%s can't run %s: %s", to, r.Service, cmp.Or(eligible[to].Reason, "it is not a member of the cluster"))
 		}
 		return []core.NodeName{to}, nil
 	}
@@ -205,7 +205,7 @@ func (r request) destinations(ctx context.Context, state core.State, from core.N
 		}
 	}
 	if len(names) == 0 {
-		return nil, api.Refuse("no other node can run %s now, so it stays on %s: `keepone status` shows why", r.Service, from)
+		return nil, rpc.Refuse("no other node can run %s now, so it stays on %s: `keepone status` shows why", r.Service, from)
 	}
 	slices.SortFunc(names, func(a, b core.NodeName) int {
 		return cmp.Or(cmp.Compare(eligible[b].Score, eligible[a].Score), cmp.Compare(a, b))
@@ -215,21 +215,21 @@ func (r request) destinations(ctx context.Context, state core.State, from core.N
 
 // start enables the service's resource, and waits until the service responds. If keepone itself keeps the service
 // stopped, start lifts that first.
-func (r request) start(ctx context.Context, state core.State) (op.Answer, error) {
+func (r request) start(ctx context.Context, state core.State) (api.Answer, error) {
 	if err := r.checkStart(ctx); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	if state.Services[r.Service].Stopped {
 		if err := r.Commit(ctx, r.Kind); err != nil {
-			return op.Answer{}, err
+			return api.Answer{}, err
 		}
 		if err := r.enable(context.WithoutCancel(ctx)); err != nil {
-			return op.Answer{}, err
+			return api.Answer{}, err
 		}
 		return r.Follow(ctx)
 	}
 	if err := r.enable(ctx); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	return r.await(ctx, fmt.Sprintf("%s responds", r.Service), r.running)
 }
@@ -253,14 +253,14 @@ func (r request) running(s core.State) bool {
 }
 
 // drain puts a node on standby, for keepone and for Pacemaker.
-func (r request) drain(ctx context.Context, state core.State) (op.Answer, error) {
+func (r request) drain(ctx context.Context, state core.State) (api.Answer, error) {
 	if len(requests.HeldBy(state, r.Node)) > 0 { // Pacemaker would stop its services, so it must be able to start them elsewhere
 		status, err := r.crm.ReadStatus(ctx)
 		if err == nil {
 			err = waitsForFence(status)
 		}
 		if err != nil {
-			return op.Answer{}, err
+			return api.Answer{}, err
 		}
 	}
 	for _, service := range requests.HeldBy(state, r.Node) {
@@ -268,7 +268,7 @@ func (r request) drain(ctx context.Context, state core.State) (op.Answer, error)
 			continue // keepone refuses the drain, and knows the reason better
 		}
 		if err := r.checkDrain(ctx, service); err != nil {
-			return op.Answer{}, err
+			return api.Answer{}, err
 		}
 	}
 	if hasWaited, err := r.Quiesce(ctx); hasWaited || err != nil {
@@ -278,12 +278,12 @@ func (r request) drain(ctx context.Context, state core.State) (op.Answer, error)
 }
 
 // again repeats the checks of a request after its wait, unless that has failed.
-func (r request) again(ctx context.Context, failure error) (op.Answer, error) {
+func (r request) again(ctx context.Context, failure error) (api.Answer, error) {
 	if failure != nil {
-		return op.Answer{}, failure
+		return api.Answer{}, failure
 	}
 	if err := requests.CheckShown(r.Server.Cluster.State(), r.Request.Request); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	return r.withPacemaker(ctx)
 }
@@ -296,27 +296,27 @@ func (r request) hasOtherNode(ctx context.Context, state core.State, service cor
 
 // undrain ends the standby of a node. An operator may have put it on standby with Pacemaker's tools
 // only.
-func (r request) undrain(ctx context.Context, state core.State) (op.Answer, error) {
+func (r request) undrain(ctx context.Context, state core.State) (api.Answer, error) {
 	if state.Nodes[r.Node].Standby {
 		return r.standby(ctx, false, true)
 	}
 	status, err := r.crm.ReadStatus(ctx)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	if n := status.Node(string(r.Node)); n == nil || !n.Standby {
-		return op.Answer{}, api.Refuse("node %q is not drained, and Pacemaker does not have it on standby", r.Node)
+		return api.Answer{}, rpc.Refuse("node %q is not drained, and Pacemaker does not have it on standby", r.Node)
 	}
 	r.Progress.Say("Pacemaker: end standby of " + string(r.Node))
 	err = r.crm.Standby(ctx, r.Node, false)
-	return op.Answer{State: core.RequestDone, Text: string(r.Node) + " may run services again"}, err
+	return api.Answer{State: core.RequestDone, Text: string(r.Node) + " may run services again"}, err
 }
 
 // standby commits the request, and then tells Pacemaker. If Pacemaker refuses, it commits the
 // opposite request: keepone and Pacemaker must agree. A node that was on standby before stays so.
-func (r request) standby(ctx context.Context, on, was bool) (op.Answer, error) {
+func (r request) standby(ctx context.Context, on, was bool) (api.Answer, error) {
 	if err := r.Commit(ctx, r.Kind); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	text, opposite := "Pacemaker: standby of "+string(r.Node), core.RequestUndrain
 	if !on {
@@ -331,14 +331,14 @@ func (r request) standby(ctx context.Context, on, was bool) (op.Answer, error) {
 	if was != on {
 		err = errors.Join(err, r.Server.Commit(kept, core.AddRequest{RequestKind: opposite, Node: r.Node, By: r.By}))
 	}
-	return op.Answer{}, err
+	return api.Answer{}, err
 }
 
 // maintenance commits the request. The leader then sets Pacemaker's maintenance-mode: see
 // Maintenance.
-func (r request) maintenance(ctx context.Context) (op.Answer, error) {
+func (r request) maintenance(ctx context.Context) (api.Answer, error) {
 	if err := r.Commit(ctx, r.Kind); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	r.Progress.Say("Pacemaker: maintenance-mode")
 	for began := clock.Now(ctx); ; {
@@ -388,14 +388,14 @@ func (r request) statusAfterFences(ctx context.Context) (crm.Status, error) {
 
 // finish completes a request that must not stay half done. It continues if the caller disconnects or does not
 // wait.
-func (r request) finish(ctx context.Context, rest func(context.Context, request) (op.Answer, error)) (op.Answer, error) {
+func (r request) finish(ctx context.Context, rest func(context.Context, request) (api.Answer, error)) (api.Answer, error) {
 	wait := ctx
 	if r.NoWait {
 		ended, cancel := clock.WithCancel(ctx)
 		cancel()
 		wait = ended
 	}
-	answer, err := requests.Detach(wait, r.Server, r.Progress.Say, func(ctx context.Context, say func(string)) (op.Answer, error) {
+	answer, err := requests.Detach(wait, r.Server, r.Progress.Say, func(ctx context.Context, say func(string)) (api.Answer, error) {
 		own := r
 		own.NoWait = false
 		own.Progress = requests.ProgressTo(say)
@@ -407,12 +407,12 @@ func (r request) finish(ctx context.Context, rest func(context.Context, request)
 	return answer, err
 }
 
-func ordered() op.Answer {
-	return op.Answer{State: core.RequestDone, Text: "the request was passed to Pacemaker"}
+func ordered() api.Answer {
+	return api.Answer{State: core.RequestDone, Text: "the request was passed to Pacemaker"}
 }
 
 // await watches State until done returns true. After a timeout Pacemaker still continues its work.
-func (r request) await(ctx context.Context, text string, done func(core.State) bool) (op.Answer, error) {
+func (r request) await(ctx context.Context, text string, done func(core.State) bool) (api.Answer, error) {
 	limit := transitionSlack
 	state, changed := r.Server.Cluster.Watch()
 	if spec := state.Spec.Service(r.Service); spec != nil {
@@ -421,16 +421,16 @@ func (r request) await(ctx context.Context, text string, done func(core.State) b
 	for began := clock.Now(ctx); ; {
 		switch {
 		case done(state):
-			return op.Answer{State: core.RequestDone, Text: text}, nil
+			return api.Answer{State: core.RequestDone, Text: text}, nil
 		case r.NoWait:
 			return ordered(), nil
 		case clock.Since(ctx, began) >= limit:
-			return op.Answer{State: core.RequestFailed, Text: fmt.Sprintf("not done within %s (%s); Pacemaker continues: `crm_mon -1` shows what it does",
+			return api.Answer{State: core.RequestFailed, Text: fmt.Sprintf("not done within %s (%s); Pacemaker continues: `crm_mon -1` shows what it does",
 				limit, requests.WhereIs(state, r.Service))}, nil
 		}
 		r.Progress.Say(requests.WhereIs(state, r.Service))
 		if _, err := clock.Wait(ctx, requests.FollowEvery, changed); err != nil {
-			return op.Answer{}, fmt.Errorf("left to Pacemaker, which continues: %w", err)
+			return api.Answer{}, fmt.Errorf("left to Pacemaker, which continues: %w", err)
 		}
 		state, changed = r.Server.Cluster.Watch()
 	}

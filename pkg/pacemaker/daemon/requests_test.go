@@ -13,10 +13,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
@@ -198,8 +198,8 @@ func (m *managed) server() *requests.Server {
 		Node: "b", Cluster: m, Manager: Requests(m), Log: slog.New(slog.DiscardHandler),
 		Token: rand.Text,
 		Go:    func(f func(context.Context)) { go f(m.t.Context()) },
-		Facts: func(context.Context) op.Facts {
-			seen := op.Facts{View: core.View{Self: "a", Settled: true, Nodes: map[core.NodeName]core.NodeView{}, Voters: []core.NodeName{"a", "b", "c"}}}
+		Facts: func(context.Context) api.Facts {
+			seen := api.Facts{View: core.View{Self: "a", Settled: true, Nodes: map[core.NodeName]core.NodeView{}, Voters: []core.NodeName{"a", "b", "c"}}}
 			for _, name := range seen.View.Voters {
 				id := core.BootID(name + "1")
 				seen.View.Nodes[name] = core.NodeView{
@@ -222,79 +222,79 @@ func TestWithPacemaker(t *testing.T) {
 	failed := errors.New("no DC")
 	for name, c := range map[string]struct {
 		before func(*managed)
-		ask    op.Request
+		ask    api.Request
 		did    []string
 		answer string
 		err    string
 	}{
 		"switchover": {
-			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c"},
+			ask: api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c"},
 			did: []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}, answer: "one responds on c",
 		},
 		"switchover to the best node": {
-			ask: op.Request{Kind: core.RequestSwitchover, Service: "one"},
+			ask: api.Request{Kind: core.RequestSwitchover, Service: "one"},
 			did: []string{"move rbd-one-clone to b", "clear rbd-one-clone from b"}, answer: "one responds on b",
 		},
 		"switchover without waiting": {
-			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c", NoWait: true},
+			ask: api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c", NoWait: true},
 			did: []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}, answer: "the request was passed to Pacemaker",
 		},
 		"switchover to its holder": {
-			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "a"}, answer: "one is on a: nothing to do",
+			ask: api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "a"}, answer: "one is on a: nothing to do",
 		},
 		"switchover to a stranger": {
-			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "x"}, err: "x can't run one: it is not a member",
+			ask: api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "x"}, err: "x can't run one: it is not a member",
 		},
 		"switchover of no service": {
-			ask: op.Request{Kind: core.RequestSwitchover, Service: "two"}, err: `no service "two"`,
+			ask: api.Request{Kind: core.RequestSwitchover, Service: "two"}, err: `no service "two"`,
 		},
 		"start during a rollback": {
 			before: func(m *managed) { m.apply(core.AddRequest{RequestKind: core.RequestRollback, Service: "one"}) },
-			ask:    op.Request{Kind: core.RequestStart, Service: "one"}, err: "one is being rolled back, and starts after that",
+			ask:    api.Request{Kind: core.RequestStart, Service: "one"}, err: "one is being rolled back, and starts after that",
 		},
 		"switchover during an upgrade": {
-			before: upgrading, ask: op.Request{Kind: core.RequestSwitchover, Service: "one"}, err: "one is being upgraded",
+			before: upgrading, ask: api.Request{Kind: core.RequestSwitchover, Service: "one"}, err: "one is being upgraded",
 		},
 		"drain during an upgrade": {
-			before: upgrading, ask: op.Request{Kind: core.RequestDrain, Node: "a"}, err: "one is being upgraded",
+			before: upgrading, ask: api.Request{Kind: core.RequestDrain, Node: "a"}, err: "one is being upgraded",
 		},
 		"switchover while a fence is pending": {
 			before: func(m *managed) { m.crm.Nodes[2].Unclean = true },
-			ask:    op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "b"}, err: "Pacemaker waits until c is fenced",
+			ask:    api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "b"}, err: "Pacemaker waits until c is fenced",
 		},
 		"switchover in maintenance mode": {
 			before: func(m *managed) { m.become(func(s *core.State) { s.Maintenance.On = true }) },
-			ask:    op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "b"}, err: "keepone maintenance off",
+			ask:    api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "b"}, err: "keepone maintenance off",
 		},
 		"stop": {
-			ask: op.Request{Kind: core.RequestStop, Service: "one"}, did: []string{"stop rbd-one-clone", "confirm rbd-one-clone"}, answer: "one is stopped and its volume is released",
+			ask: api.Request{Kind: core.RequestStop, Service: "one"}, did: []string{"stop rbd-one-clone", "confirm rbd-one-clone"}, answer: "one is stopped and its volume is released",
 		},
 		"start": {
 			before: func(m *managed) { m.move("") },
-			ask:    op.Request{Kind: core.RequestStart, Service: "one"}, did: []string{"enable rbd-one-clone true"}, answer: "one responds",
+			ask:    api.Request{Kind: core.RequestStart, Service: "one"}, did: []string{"enable rbd-one-clone true"}, answer: "one responds",
 		},
 		"restart": {
-			ask: op.Request{Kind: core.RequestRestart, Service: "one"},
+			ask: api.Request{Kind: core.RequestRestart, Service: "one"},
 			did: []string{"stop container-one", "withdraw container-one"}, answer: "one responds again",
 		},
 		"restart that Pacemaker refuses": {
 			before: func(m *managed) { m.fails["stop container-one"] = failed },
-			ask:    op.Request{Kind: core.RequestRestart, Service: "one"},
+			ask:    api.Request{Kind: core.RequestRestart, Service: "one"},
 			did:    []string{"stop container-one", "withdraw container-one"}, err: "no DC",
 		},
 		"failover": {
-			ask: op.Request{Kind: core.RequestFailover, Service: "one"}, err: "keepone fence NODE",
+			ask: api.Request{Kind: core.RequestFailover, Service: "one"}, err: "keepone fence NODE",
 		},
 		"drain that Pacemaker refuses": {
 			before: func(m *managed) { m.fails["standby a true"] = failed },
-			ask:    op.Request{Kind: core.RequestDrain, Node: "a"}, did: []string{"standby a true"}, err: "no DC",
+			ask:    api.Request{Kind: core.RequestDrain, Node: "a"}, did: []string{"standby a true"}, err: "no DC",
 		},
 		"undrain of a node on standby in Pacemaker only": {
 			before: func(m *managed) { m.crm.Nodes[1].Standby = true },
-			ask:    op.Request{Kind: core.RequestUndrain, Node: "b"}, did: []string{"standby b false"}, answer: "b may run services again",
+			ask:    api.Request{Kind: core.RequestUndrain, Node: "b"}, did: []string{"standby b false"}, answer: "b may run services again",
 		},
 		"undrain of a node that is not drained": {
-			ask: op.Request{Kind: core.RequestUndrain, Node: "b"}, answer: "b is not drained: nothing to do",
+			ask: api.Request{Kind: core.RequestUndrain, Node: "b"}, answer: "b is not drained: nothing to do",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -303,7 +303,7 @@ func TestWithPacemaker(t *testing.T) {
 				if c.before != nil {
 					c.before(m)
 				}
-				answer, err := m.server().Do(t.Context(), requests.Caller{Name: "root", Access: api.AccessChange}, c.ask, func(any) error { return nil })
+				answer, err := m.server().Do(t.Context(), requests.Caller{Name: "root", Access: rpc.AccessChange}, c.ask, func(any) error { return nil })
 				time.Sleep(10 * time.Second) // for what continues
 				if (err != nil) != (c.err != "") || err != nil && !strings.Contains(err.Error(), c.err) || answer.Text != c.answer {
 					t.Errorf("%+v, %v", answer, err)

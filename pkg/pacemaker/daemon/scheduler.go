@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
@@ -68,7 +68,7 @@ func (r request) obstacleOf(ctx context.Context, ask scheduler.Request) (whatif.
 		case ctx.Err() != nil:
 			return whatif.Placement{}, context.Cause(ctx)
 		case err != nil && ask.Kind == core.RequestDrain:
-			return whatif.Placement{}, api.Refuse("%s is not drained, because it is not known whether Pacemaker would run %s on another node: %v. "+
+			return whatif.Placement{}, rpc.Refuse("%s is not drained, because it is not known whether Pacemaker would run %s on another node: %v. "+
 				"Move it with `keepone switchover %[2]s` first", ask.Node, ask.Service, err)
 		case err != nil:
 			r.Progress.Say(fmt.Sprintf("it is not known whether Pacemaker will carry this out: %v", err))
@@ -88,7 +88,7 @@ func (r request) obstacleOf(ctx context.Context, ask scheduler.Request) (whatif.
 func (r request) checkStop(ctx context.Context, resource crm.Role) error {
 	found, err := r.obstacleOf(ctx, scheduler.Request{Kind: core.RequestStop, Service: r.Service, Resource: resource})
 	if err == nil && found.Cause != "" {
-		return api.Refuse("Pacemaker would not stop %s, because %s", r.Service, found.Text())
+		return rpc.Refuse("Pacemaker would not stop %s, because %s", r.Service, found.Text())
 	}
 	return err
 }
@@ -106,7 +106,7 @@ func (r request) checkStart(ctx context.Context) error {
 	}
 	found, err := r.obstacleOf(ctx, scheduler.Request{Kind: core.RequestStart, Service: r.Service, Resource: resource})
 	if err == nil && found.Remedy != "" {
-		return api.Refuse("Pacemaker would not start %s, because %s", r.Service, found.Text())
+		return rpc.Refuse("Pacemaker would not start %s, because %s", r.Service, found.Text())
 	}
 	return err
 }
@@ -115,7 +115,7 @@ func (r request) checkStart(ctx context.Context) error {
 func (r request) checkDrain(ctx context.Context, service core.ServiceName) error {
 	found, err := r.obstacleOf(ctx, scheduler.Request{Kind: core.RequestDrain, Service: service, Node: r.Node})
 	if err == nil && found.Cause != "" {
-		return api.Refuse("%s is not drained, because Pacemaker would not run %s on another node: %s", r.Node, service, found.Text())
+		return rpc.Refuse("%s is not drained, because Pacemaker would not run %s on another node: %s", r.Node, service, found.Text())
 	}
 	return err
 }
@@ -129,7 +129,7 @@ func (r request) firstPossible(ctx context.Context, resource crm.Role, nodes []c
 			return node, err
 		}
 		if refusal == nil {
-			refusal = api.Refuse("Pacemaker would not move %s to %s, because %s", r.Service, node, found.Text())
+			refusal = rpc.Refuse("Pacemaker would not move %s to %s, because %s", r.Service, node, found.Text())
 		}
 	}
 	return "", refusal

@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
 	"github.com/keepone-ha/keepone/pkg/whatif"
@@ -20,16 +20,16 @@ import (
 
 var ban = whatif.Placement{Cause: "a constraint forbids it", Remedy: "`pcs constraint delete ban`"}
 
-func (m *managed) doWith(find func(scheduler.Request) (whatif.Placement, error), ask op.Request) (op.Answer, error) {
+func (m *managed) doWith(find func(scheduler.Request) (whatif.Placement, error), ask api.Request) (api.Answer, error) {
 	s := m.server()
 	s.Manager = checkedRequests(m, func(_ context.Context, _ core.Spec, r scheduler.Request) (whatif.Placement, error) { return find(r) })
-	answer, err := s.Do(m.t.Context(), requests.Caller{Name: "root", Access: api.AccessChange}, ask, func(any) error { return nil })
+	answer, err := s.Do(m.t.Context(), requests.Caller{Name: "root", Access: rpc.AccessChange}, ask, func(any) error { return nil })
 	time.Sleep(time.Minute) // Pacemaker acts a second later
 	return answer, err
 }
 
 func TestRequestThatPacemakerWouldNotCarryOutChangesNothing(t *testing.T) {
-	for _, ask := range []op.Request{
+	for _, ask := range []api.Request{
 		{Kind: core.RequestSwitchover, Service: "one"},
 		{Kind: core.RequestStop, Service: "one"},
 		{Kind: core.RequestStart, Service: "one"},
@@ -43,7 +43,7 @@ func TestRequestThatPacemakerWouldNotCarryOutChangesNothing(t *testing.T) {
 				m.move("")
 			}
 			_, err := m.doWith(func(scheduler.Request) (whatif.Placement, error) { return ban, nil }, ask)
-			if !api.IsRefused(err) || !strings.Contains(err.Error(), ban.Remedy) {
+			if !rpc.IsRefused(err) || !strings.Contains(err.Error(), ban.Remedy) {
 				t.Errorf("%s: got %v, want a refusal with %q", ask.Kind, err, ban.Remedy)
 			}
 			if len(m.did) > 0 || len(m.State().Requests) > 0 {
@@ -57,7 +57,7 @@ func TestWithoutTheSchedulerOnlyADrainIsRefused(t *testing.T) {
 	fails := func(scheduler.Request) (whatif.Placement, error) {
 		return whatif.Placement{}, errors.New("no scheduler")
 	}
-	for _, ask := range []op.Request{
+	for _, ask := range []api.Request{
 		{Kind: core.RequestSwitchover, Service: "one"},
 		{Kind: core.RequestStop, Service: "one"},
 		{Kind: core.RequestStart, Service: "one"},
@@ -71,7 +71,7 @@ func TestWithoutTheSchedulerOnlyADrainIsRefused(t *testing.T) {
 			}
 			_, err := m.doWith(fails, ask)
 			isDrain := ask.Kind == core.RequestDrain
-			if api.IsRefused(err) != isDrain || (len(m.did) == 0) != isDrain {
+			if rpc.IsRefused(err) != isDrain || (len(m.did) == 0) != isDrain {
 				t.Errorf("%s: got %v, and Pacemaker got %q", ask.Kind, err, m.did)
 			}
 		})
@@ -88,7 +88,7 @@ func TestStopThatPacemakerDoesNotBeginIsWithdrawn(t *testing.T) {
 			m.isIdle = true
 			m.crm.Resources = []crm.Resource{{ID: "container-one", TargetRole: targetRole}}
 			noObstacle := func(scheduler.Request) (whatif.Placement, error) { return whatif.Placement{}, nil }
-			answer, err := m.doWith(noObstacle, op.Request{Kind: core.RequestStop, Service: "one"})
+			answer, err := m.doWith(noObstacle, api.Request{Kind: core.RequestStop, Service: "one"})
 			if err != nil || answer.State != core.RequestFailed || !slices.Equal(m.did, want) {
 				t.Errorf("target-role %q: got %+v and %v. Pacemaker got %q, want %q", targetRole, answer, err, m.did, want)
 			}
@@ -102,7 +102,7 @@ func TestStopIsWithdrawnAfterItsCallerHasLeft(t *testing.T) {
 		m.isIdle = true
 		m.crm.Resources = []crm.Resource{{ID: "container-one"}}
 		noObstacle := func(scheduler.Request) (whatif.Placement, error) { return whatif.Placement{}, nil }
-		if _, err := m.doWith(noObstacle, op.Request{Kind: core.RequestStop, Service: "one", NoWait: true}); err != nil {
+		if _, err := m.doWith(noObstacle, api.Request{Kind: core.RequestStop, Service: "one", NoWait: true}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Hour)
@@ -118,7 +118,7 @@ func TestSwitchoverSkipsANodeThatPacemakerRefuses(t *testing.T) {
 		m := newManaged(t)
 		_, err := m.doWith(func(r scheduler.Request) (whatif.Placement, error) {
 			return map[core.NodeName]whatif.Placement{"b": ban}[r.Node], nil
-		}, op.Request{Kind: core.RequestSwitchover, Service: "one"})
+		}, api.Request{Kind: core.RequestSwitchover, Service: "one"})
 		if want := []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}; err != nil || !slices.Equal(m.did, want) {
 			t.Errorf("got %q and %v, want %q", m.did, err, want)
 		}
@@ -134,7 +134,7 @@ func TestObstacleWithoutACauseMayBeALateAttribute(t *testing.T) {
 					return whatif.Placement{Cause: "no node"}, nil
 				}
 				return whatif.Placement{}, nil
-			}, op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c"})
+			}, api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c"})
 			if (err != nil) != isRefused {
 				t.Errorf("an obstacle of %s: got %v, want a refusal: %t", lasts, err, isRefused)
 			}

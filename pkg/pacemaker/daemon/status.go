@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -104,7 +104,7 @@ func resourceOf(s crm.Status, service core.ServiceName) (crm.Role, error) {
 		}
 	}
 	if !found {
-		return crm.Role{}, api.Refuse("Pacemaker has no resource %s, so it can't run %s: `keepone pacemaker setup --check` shows what is missing", container, service)
+		return crm.Role{}, rpc.Refuse("Pacemaker has no resource %s, so it can't run %s: `keepone pacemaker setup --check` shows what is missing", container, service)
 	}
 	return crm.Role{Resource: container}, nil
 }
@@ -114,7 +114,7 @@ func resourceOf(s crm.Status, service core.ServiceName) (crm.Role, error) {
 func waitsForFence(s crm.Status) error {
 	for _, n := range s.Nodes {
 		if n.Unclean {
-			return api.Refuse("Pacemaker waits until %[1]s is fenced and starts no service until then: `keepone status` shows what the fence waits for. "+
+			return rpc.Refuse("Pacemaker waits until %[1]s is fenced and starts no service until then: `keepone status` shows what the fence waits for. "+
 				"If %[1]s is certainly off, run `keepone fence confirm %[1]s` and `stonith_admin --confirm %[2]s`", n.Name, n.Host)
 		}
 	}

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
 )
 
@@ -67,43 +67,43 @@ func (r request) withdraw(ctx context.Context, order stopOrder) (staysDisabled b
 }
 
 // disabledMeanwhile returns the response to a request that has yielded to an administrator.
-func (r request) disabledMeanwhile(consequence string) op.Answer {
+func (r request) disabledMeanwhile(consequence string) api.Answer {
 	text := fmt.Sprintf("somebody has disabled %s in Pacemaker meanwhile, so %s: `keepone service start %[1]s` enables it", r.Service, consequence)
-	return op.Answer{State: core.RequestFailed, Text: text}
+	return api.Answer{State: core.RequestFailed, Text: text}
 }
 
 // refuseDuringStop refuses a request that would undo the stop of somebody else.
 func (r request) refuseDuringStop() error {
-	return api.Refuse("%s is disabled in Pacemaker, and is about to stop: `keepone service start %[1]s` enables it", r.Service)
+	return rpc.Refuse("%s is disabled in Pacemaker, and is about to stop: `keepone service start %[1]s` enables it", r.Service)
 }
 
 // stop disables the service's resource, and waits until no node holds the service.
-func (r request) stop(ctx context.Context) (op.Answer, error) {
+func (r request) stop(ctx context.Context) (api.Answer, error) {
 	status, err := r.crm.ReadStatus(ctx)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	resource, err := resourceOf(status, r.Service)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	if err := r.checkStop(ctx, resource); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	order, err := r.planStop(ctx, resource.Resource)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	r.Progress.Say("Pacemaker: disable " + order.resource)
 	if err := r.disable(ctx, order); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
-	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) { return r.finishStop(ctx, order) })
+	return r.finish(ctx, func(ctx context.Context, r request) (api.Answer, error) { return r.finishStop(ctx, order) })
 }
 
 // finishStop withdraws a stop that Pacemaker has not begun by the timeout, because that would take the service down whenever
 // its obstacle is removed. A resource that was disabled before the request stays so.
-func (r request) finishStop(ctx context.Context, order stopOrder) (op.Answer, error) {
+func (r request) finishStop(ctx context.Context, order stopOrder) (api.Answer, error) {
 	answer, err := r.awaitRelease(ctx)
 	if err != nil || order.wasDisabled {
 		return answer, err
@@ -112,7 +112,7 @@ func (r request) finishStop(ctx context.Context, order stopOrder) (op.Answer, er
 		staysDisabled, err := r.withdraw(ctx, order)
 		switch {
 		case err != nil:
-			return op.Answer{}, fmt.Errorf("withdraw the stop of %s, which Pacemaker may still carry out: %w", r.Service, err)
+			return api.Answer{}, fmt.Errorf("withdraw the stop of %s, which Pacemaker may still carry out: %w", r.Service, err)
 		case staysDisabled:
 			return r.disabledMeanwhile("Pacemaker will still stop it, although it has not begun yet"), nil
 		}
@@ -124,52 +124,52 @@ func (r request) finishStop(ctx context.Context, order stopOrder) (op.Answer, er
 	return answer, nil
 }
 
-func (r request) awaitRelease(ctx context.Context) (op.Answer, error) {
+func (r request) awaitRelease(ctx context.Context) (api.Answer, error) {
 	isReleased := func(s core.State) bool { return s.Services[r.Service].Grant == nil }
 	return r.await(ctx, fmt.Sprintf("%s is stopped and its volume is released", r.Service), isReleased)
 }
 
 // wasIgnored reports whether the wait for a stop has timed out while the service still runs.
-func (r request) wasIgnored(stopped op.Answer) bool {
+func (r request) wasIgnored(stopped api.Answer) bool {
 	return stopped.State == core.RequestFailed && r.running(r.Server.Cluster.State())
 }
 
-func (r request) withdrawn() op.Answer {
+func (r request) withdrawn() api.Answer {
 	text := fmt.Sprintf("Pacemaker has not begun to stop %s, so the request is withdrawn: `crm_mon -1` shows what it waits for", r.Service)
-	return op.Answer{State: core.RequestFailed, Text: text}
+	return api.Answer{State: core.RequestFailed, Text: text}
 }
 
 // restart stops and starts the container. The volume stays on the node if it is a resource of its
 // own.
-func (r request) restart(ctx context.Context, state core.State) (op.Answer, error) {
+func (r request) restart(ctx context.Context, state core.State) (api.Answer, error) {
 	if !r.running(state) {
-		return op.Answer{}, api.Refuse("%s is not running, so there is nothing to restart", r.Service)
+		return api.Answer{}, rpc.Refuse("%s is not running, so there is nothing to restart", r.Service)
 	}
 	if _, err := r.startable(ctx); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	container := setup.Container(r.Service)
 	if err := r.checkStop(ctx, crm.Role{Resource: container}); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	order, err := r.planStop(ctx, container)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	if order.wasDisabled {
-		return op.Answer{}, r.refuseDuringStop()
+		return api.Answer{}, r.refuseDuringStop()
 	}
 	r.Progress.Say("Pacemaker: stop and start " + container)
 	if err := r.disable(context.WithoutCancel(ctx), order); err != nil {
 		_, undone := r.withdraw(ctx, order) // Pacemaker may have disabled it in spite of the error
-		return op.Answer{}, errors.Join(err, undone)
+		return api.Answer{}, errors.Join(err, undone)
 	}
-	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
+	return r.finish(ctx, func(ctx context.Context, r request) (api.Answer, error) {
 		answer, err := r.await(ctx, "stopped", func(s core.State) bool { return !r.running(s) })
 		staysDisabled, undone := r.withdraw(ctx, order)
 		switch {
 		case undone != nil:
-			return op.Answer{}, undone
+			return api.Answer{}, undone
 		case staysDisabled:
 			return r.disabledMeanwhile("it does not start again"), nil
 		case err != nil || answer.State != core.RequestDone:
@@ -181,30 +181,30 @@ func (r request) restart(ctx context.Context, state core.State) (op.Answer, erro
 
 // rollBack stops and starts the service through Pacemaker, also one that was stopped before. The request in State makes the
 // next holder roll the volume back.
-func (r request) rollBack(ctx context.Context) (op.Answer, error) {
+func (r request) rollBack(ctx context.Context) (api.Answer, error) {
 	resource, err := r.startable(ctx)
 	if err == nil {
 		err = r.checkStop(ctx, resource) // a committed rollback would happen at some later start
 	}
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	order, err := r.planStop(ctx, resource.Resource)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	if order.wasDisabled && r.Server.Cluster.State().Services[r.Service].Grant != nil {
-		return op.Answer{}, r.refuseDuringStop()
+		return api.Answer{}, r.refuseDuringStop()
 	}
 	if err := r.Commit(ctx, r.Kind); err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
-	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) { return r.finishRollback(ctx, order) })
+	return r.finish(ctx, func(ctx context.Context, r request) (api.Answer, error) { return r.finishRollback(ctx, order) })
 }
 
-func (r request) finishRollback(ctx context.Context, order stopOrder) (op.Answer, error) {
+func (r request) finishRollback(ctx context.Context, order stopOrder) (api.Answer, error) {
 	r.Progress.Say("Pacemaker: disable " + order.resource)
-	var stopped op.Answer
+	var stopped api.Answer
 	err := r.disable(ctx, order)
 	if err == nil {
 		stopped, err = r.awaitRelease(ctx)
@@ -213,9 +213,9 @@ func (r request) finishRollback(ctx context.Context, order stopOrder) (op.Answer
 	staysDisabled, undone := r.withdraw(ctx, order)
 	switch {
 	case undone != nil:
-		return op.Answer{}, undone
+		return api.Answer{}, undone
 	case err != nil:
-		return op.Answer{}, err
+		return api.Answer{}, err
 	case staysDisabled:
 		return r.disabledMeanwhile("it does not start again to finish the rollback"), nil
 	case r.wasIgnored(stopped):

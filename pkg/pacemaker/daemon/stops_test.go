@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -21,11 +21,11 @@ func newStyleOne(t *testing.T) *managed {
 	return m
 }
 
-func (m *managed) request(kind core.RequestKind) (op.Answer, error) {
+func (m *managed) request(kind core.RequestKind) (api.Answer, error) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), time.Hour)
 	defer cancel()
-	caller := requests.Caller{Name: "root", Access: api.AccessChange}
-	return m.server().Do(ctx, caller, op.Request{Kind: kind, Service: "one"}, func(any) error { return nil })
+	caller := requests.Caller{Name: "root", Access: rpc.AccessChange}
+	return m.server().Do(ctx, caller, api.Request{Kind: kind, Service: "one"}, func(any) error { return nil })
 }
 
 func TestAdministratorsDisableOutlastsARequest(t *testing.T) {
@@ -74,7 +74,7 @@ func TestRequestDoesNotUndoAStopInProgress(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := newStyleOne(t)
 			m.setTargetRole("container-one", "Stopped")
-			if _, err := m.request(kind); !api.IsRefused(err) || len(m.did) > 0 {
+			if _, err := m.request(kind); !rpc.IsRefused(err) || len(m.did) > 0 {
 				t.Errorf("%s: %v, and Pacemaker got %q", kind, err, m.did)
 			}
 		})

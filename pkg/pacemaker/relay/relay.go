@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
@@ -120,7 +120,7 @@ func (d Daemons) Ask(ctx context.Context) (fenced pacemaker.Fenced, led bool, er
 		return checked(fenced, err)
 	}
 	d.Say("%v", err)
-	led = api.CodeOf(err) == api.CodeUnknown // the request was sent, so a leader may have accepted it
+	led = rpc.CodeOf(err) == rpc.CodeUnknown // the request was sent, so a leader may have accepted it
 	for _, name := range d.Led(ctx) {
 		led = true
 		d.Say("sending the request through %s", name)
@@ -151,10 +151,10 @@ func NoAnswer(err error) bool {
 	if err == nil {
 		return false
 	}
-	var unreachable *api.UnreachableError
-	if errors.Is(err, api.ErrNoDaemon) || errors.Is(err, ErrDeaf) || errors.As(err, &unreachable) {
+	var unreachable *rpc.UnreachableError
+	if errors.Is(err, rpc.ErrNoDaemon) || errors.Is(err, ErrDeaf) || errors.As(err, &unreachable) {
 		return true
 	}
-	code := api.CodeOf(err)
-	return code == api.CodeNoQuorum || code == api.CodeUnknown
+	code := rpc.CodeOf(err)
+	return code == rpc.CodeNoQuorum || code == rpc.CodeUnknown
 }

@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -119,7 +119,7 @@ func (s *Steward) Wake(ctx context.Context) {
 }
 
 // AddOwn adds the readings of the UPSes to what this node reports about itself.
-func (s *Steward) AddOwn(own *op.Own) {
+func (s *Steward) AddOwn(own *api.Own) {
 	s.connect()
 	s.power.AddOwn(own)
 }

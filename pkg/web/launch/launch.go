@@ -19,8 +19,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/program"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -109,7 +109,7 @@ func (l *Launcher) listenAndRun(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	listener, err := api.Listen(ctx, address) // also works while the link is still down
+	listener, err := rpc.Listen(ctx, address) // also works while the link is still down
 	if err != nil {
 		return err
 	}

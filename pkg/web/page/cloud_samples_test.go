@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
@@ -17,11 +17,11 @@ import (
 
 // scene is a cluster with a reading of its OpenNebula.
 type scene struct {
-	op.Snapshot
+	api.Snapshot
 	report opennebula.ProtectionReport
 }
 
-func put[T any](t testing.TB, s *op.Snapshot, rows table.Table[T], key string, value T) {
+func put[T any](t testing.TB, s *api.Snapshot, rows table.Table[T], key string, value T) {
 	t.Helper()
 	command, err := rows.Put(&s.State, key, value)
 	if err != nil {
@@ -37,7 +37,7 @@ func put[T any](t testing.TB, s *op.Snapshot, rows table.Table[T], key string, v
 }
 
 // withVMs makes the first service a front-end. Its VMs are protected, and run on the machines in turn.
-func withVMs(s op.Snapshot, names ...string) scene {
+func withVMs(s api.Snapshot, names ...string) scene {
 	s.State.Spec.Services[0].Probes = []core.ProbeSpec{{Kind: "opennebula", User: "keepone"}}
 	c := scene{Snapshot: s, report: opennebula.ProtectionReport{Summary: opennebula.ProtectionSummary{Service: "one"}}}
 	machines := s.State.Spec.Machines()

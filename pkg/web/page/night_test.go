@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/test/sim"
 )
@@ -56,7 +56,7 @@ func playNight(t *testing.T) []moment {
 	sim.Watch(plan, func(s core.State, seen core.View, now core.Time) {
 		last := s.History[len(s.History)-1] // cluster time stands still without a leader
 		wall := last.Wall.Add(now.Sub(last.At)).UTC()
-		snapshot := op.Snapshot{State: s, Facts: op.Facts{Self: seen.Self, Leader: seen.Self, Quorum: true, View: seen, Now: now, At: wall}}
+		snapshot := api.Snapshot{State: s, Facts: api.Facts{Self: seen.Self, Leader: seen.Self, Quorum: true, View: seen, Now: now, At: wall}}
 		m := moment{view: NewView(seen.Self, snapshot, features.Views)}
 		m.view.Now = wall
 		m.statement = m.view.Statement()

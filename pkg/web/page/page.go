@@ -11,8 +11,8 @@ import (
 	"io"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -31,11 +31,11 @@ type Action struct {
 	Node    string
 	For     string // duration of maintenance mode
 	Reason  string
-	Text    string   // what will happen, in the words of the command line
-	Type    string   // word to type to confirm; empty if a button is enough
-	Problem string   // why the last attempt to confirm was not accepted
-	ID      string   // of the card that is muted
-	Shown   op.Shown // the state that the form was rendered for
+	Text    string    // what will happen, in the words of the command line
+	Type    string    // word to type to confirm; empty if a button is enough
+	Problem string    // why the last attempt to confirm was not accepted
+	ID      string    // of the card that is muted
+	Shown   api.Shown // the state that the form was rendered for
 }
 
 // The kinds of Action.

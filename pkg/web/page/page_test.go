@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -23,9 +23,9 @@ func pages(t testing.TB) map[string]func(io.Writer) error {
 		"login":        func(w io.Writer) error { return Login(w, "") },
 		"login-failed": func(w io.Writer) error { return Login(w, "This token is not valid. It may have expired.") },
 	}
-	for name, sample := range map[string]func() op.Snapshot{
+	for name, sample := range map[string]func() api.Snapshot{
 		"healthy": healthy, "moving": moving, "moved": moved, "stuck": stuck, "alone": alone, "maintenance": maintenance, "large": large, "hostile": hostile, "pacemaker": managed,
-		"empty": func() op.Snapshot { return op.Snapshot{Facts: op.Facts{Self: "n2"}} },
+		"empty": func() api.Snapshot { return api.Snapshot{Facts: api.Facts{Self: "n2"}} },
 	} {
 		v := view(t, sample(), web.RoleOperate)
 		all[name] = func(w io.Writer) error { return Document(w, v) }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -32,8 +32,8 @@ func happened(id uint64, ago time.Duration, e core.Event) core.Event {
 }
 
 // cluster is a healthy cluster. Services run on the nodes in turn.
-func cluster(nodes, services int) op.Snapshot {
-	s := op.Snapshot{
+func cluster(nodes, services int) api.Snapshot {
+	s := api.Snapshot{
 		State: core.State{
 			Cluster: "cloud-1", Now: at(0), NextID: 1000, Document: core.Document{Digest: "d1", Version: 3},
 			Spec: core.Spec{
@@ -47,9 +47,9 @@ func cluster(nodes, services int) op.Snapshot {
 			Nodes: map[core.NodeName]core.Node{}, Services: map[core.ServiceName]core.Service{},
 			History: []core.Event{happened(1, age, core.Event{Kind: core.EventConfig, Reason: "cluster founded"})},
 		},
-		Facts: op.Facts{
+		Facts: api.Facts{
 			Self: "n2", Leader: "n2", Quorum: true, At: now, Now: at(0), BMC: map[core.NodeName]string{}, Links: map[core.NodeName]map[int]time.Duration{},
-			View: core.View{Self: "n2", Settled: true, Nodes: map[core.NodeName]core.NodeView{}}, Own: map[core.NodeName]op.Own{},
+			View: core.View{Self: "n2", Settled: true, Nodes: map[core.NodeName]core.NodeView{}}, Own: map[core.NodeName]api.Own{},
 		},
 	}
 	tried, ready := map[core.NodeName]string{}, map[core.ServiceName]core.Ready{}
@@ -92,7 +92,7 @@ func cluster(nodes, services int) op.Snapshot {
 }
 
 // lose makes a node silent since a time, and down if that is long ago.
-func lose(s *op.Snapshot, node core.NodeName, silent time.Duration) {
+func lose(s *api.Snapshot, node core.NodeName, silent time.Duration) {
 	state, live := core.NodeSuspect, core.LiveSuspect
 	if silent > 3*time.Second {
 		state, live = core.NodeDown, core.LiveDown
@@ -122,7 +122,7 @@ func failover(ago time.Duration) []core.Event {
 	}
 }
 
-func healthy() op.Snapshot {
+func healthy() api.Snapshot {
 	s := cluster(3, 1)
 	s.State.Spec.Services[0].Backup = core.BackupSpec{Every: 24 * time.Hour, Place: core.BackupPlace{To: "/mnt/nas/keepone"}}
 	one := s.State.Services["one"]
@@ -140,7 +140,7 @@ func healthy() op.Snapshot {
 }
 
 // moving is a cluster whose holder lost power a moment ago.
-func moving() op.Snapshot {
+func moving() api.Snapshot {
 	s := healthy()
 	lose(&s, "n1", 1200*time.Millisecond)
 	s.State.Fences = []core.Fence{{ID: 40, Node: "n1", BootID: "boot/n1", State: core.FenceRequested, Ordered: at(100 * time.Millisecond), Reason: "power reads off", Targets: []core.Target{{Service: "one", Epoch: 7}}}}
@@ -149,7 +149,7 @@ func moving() op.Snapshot {
 }
 
 // moved is the same cluster some minutes later.
-func moved() op.Snapshot {
+func moved() api.Snapshot {
 	s := healthy()
 	lose(&s, "n1", 12*time.Minute)
 	n := s.State.Nodes["n1"]
@@ -163,7 +163,7 @@ func moved() op.Snapshot {
 }
 
 // stuck is a cluster whose holder and its BMC are lost, and whose Ceph does not answer.
-func stuck() op.Snapshot {
+func stuck() api.Snapshot {
 	s := healthy()
 	lose(&s, "n1", 14*time.Minute)
 	s.Facts.BMC["n1"] = "no answer in time: check the BMC's address, its power and the network to it"
@@ -186,7 +186,7 @@ func stuck() op.Snapshot {
 }
 
 // alone is n3 after it lost the other nodes.
-func alone() op.Snapshot {
+func alone() api.Snapshot {
 	s := healthy()
 	s.Facts.Quorum, s.Facts.Leader, s.Facts.FromFollower, s.Facts.Self, s.Facts.View.Self = false, "", true, "n3", "n3"
 	for _, name := range []core.NodeName{"n1", "n2"} {
@@ -196,14 +196,14 @@ func alone() op.Snapshot {
 	return s
 }
 
-func maintenance() op.Snapshot {
+func maintenance() api.Snapshot {
 	s := healthy()
 	s.State.Maintenance = core.Maintenance{On: true, End: at(-2 * time.Hour), Reason: "anna on n2"}
 	return s
 }
 
 // managed is a cluster that Pacemaker manages.
-func managed() op.Snapshot {
+func managed() api.Snapshot {
 	s := healthy()
 	s.State.Spec.Manager = core.ManagerPacemaker
 	pacemaker.FactsOf.Set(&s.Facts.Extra, &pacemaker.Facts{
@@ -218,7 +218,7 @@ func managed() op.Snapshot {
 	return s
 }
 
-func addHosts(s *op.Snapshot, count int) {
+func addHosts(s *api.Snapshot, count int) {
 	for i := range count {
 		s.State.Spec.Hosts = append(s.State.Spec.Hosts, core.HostSpec{Name: core.NodeName(fmt.Sprint("kvm", i+1))})
 		for _, seen := range s.Facts.View.Nodes {
@@ -229,7 +229,7 @@ func addHosts(s *op.Snapshot, count int) {
 	}
 }
 
-func large() op.Snapshot {
+func large() api.Snapshot {
 	s := cluster(15, 32)
 	lose(&s, "n4", 20*time.Second)
 	addHosts(&s, 100)
@@ -239,7 +239,7 @@ func large() op.Snapshot {
 }
 
 // hostile has texts that try to leave their elements.
-func hostile() op.Snapshot {
+func hostile() api.Snapshot {
 	const evil = `"><script>alert(1)</script><img src=//example.org/x onerror='x'>{{.}}`
 	s := healthy()
 	one := s.State.Services["one"]
@@ -255,7 +255,7 @@ func hostile() op.Snapshot {
 }
 
 // view returns what the page shows of a snapshot.
-func view(t testing.TB, s op.Snapshot, role web.Role) View {
+func view(t testing.TB, s api.Snapshot, role web.Role) View {
 	t.Helper()
 	v := NewView(s.Facts.Self, s, features.Views)
 	v.User = User{Name: "anna", Role: role}

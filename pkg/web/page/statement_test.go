@@ -5,21 +5,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
 func TestStatement(t *testing.T) {
-	silent := func(d time.Duration) func() op.Snapshot {
-		return func() op.Snapshot {
+	silent := func(d time.Duration) func() api.Snapshot {
+		return func() api.Snapshot {
 			s := moving()
 			lose(&s, "n1", d)
 			return s
 		}
 	}
-	failing := func(since time.Duration) func() op.Snapshot {
-		return func() op.Snapshot {
+	failing := func(since time.Duration) func() api.Snapshot {
+		return func() api.Snapshot {
 			s := healthy()
 			one := s.State.Services["one"]
 			one.Grant.Phase, one.Failures = core.PhaseFailed, []core.Failure{{At: at(since), Reason: "its container ended"}}
@@ -28,19 +28,19 @@ func TestStatement(t *testing.T) {
 			return s
 		}
 	}
-	suspect := func() op.Snapshot {
+	suspect := func() api.Snapshot {
 		s := healthy()
 		lose(&s, "n1", 1500*time.Millisecond)
 		return s
 	}
-	election := func() op.Snapshot {
+	election := func() api.Snapshot {
 		s := alone()
 		s.Facts.View.Nodes["n1"] = core.NodeView{Live: core.LiveOnline, Daemon: true}
 		s.Facts.View.Nodes["n2"] = core.NodeView{Live: core.LiveSuspect, Silent: 2 * time.Second}
 		return s
 	}
 	for name, c := range map[string]struct {
-		sample func() op.Snapshot
+		sample func() api.Snapshot
 		text   string
 		want   urgency
 	}{
@@ -56,9 +56,9 @@ func TestStatement(t *testing.T) {
 		"the holder is silent":     {suspect, "Front-end may be down", urgencyWait},
 		"maintenance mode":         {maintenance, "Front-end runs on n1", urgencySoon},
 		"two of 32 are down":       {large, "2 of 32 services are down: zone-4 and zone-19", urgencyWait},
-		"daemon has just started":  {func() op.Snapshot { return op.Snapshot{Facts: op.Facts{Self: "n2"}} }, "n2 does not know the cluster's state yet", urgencyWait},
-		"services on all nodes":    {func() op.Snapshot { return cluster(3, 3) }, "All 3 services are running", urgencyNone},
-		"cluster without services": {func() op.Snapshot { return cluster(3, 0) }, "There is no service yet", urgencyNone},
+		"daemon has just started":  {func() api.Snapshot { return api.Snapshot{Facts: api.Facts{Self: "n2"}} }, "n2 does not know the cluster's state yet", urgencyWait},
+		"services on all nodes":    {func() api.Snapshot { return cluster(3, 3) }, "All 3 services are running", urgencyNone},
+		"cluster without services": {func() api.Snapshot { return cluster(3, 0) }, "There is no service yet", urgencyNone},
 	} {
 		if got := view(t, c.sample(), web.RoleView).Statement(); got.Text != c.text || got.Urgency != c.want || got.ToDo == "" {
 			t.Errorf("%s: %+v, want %q, %s", name, got, c.text, c.want)
@@ -68,7 +68,7 @@ func TestStatement(t *testing.T) {
 
 // TestOffers: the page offers only actions that the role allows and that make sense now.
 func TestOffers(t *testing.T) {
-	drained := func() op.Snapshot {
+	drained := func() api.Snapshot {
 		s := healthy()
 		n := s.State.Nodes["n3"]
 		n.Standby = true
@@ -77,7 +77,7 @@ func TestOffers(t *testing.T) {
 	}
 	everything := []string{MaintenanceOn, Switchover, DrillFailover, DrillRestore, Drain, Drain, Drain}
 	for name, c := range map[string]struct {
-		sample func() op.Snapshot
+		sample func() api.Snapshot
 		role   web.Role
 		want   []string
 	}{
@@ -90,7 +90,7 @@ func TestOffers(t *testing.T) {
 		"a node is lost":        {moved, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillRestore, PowerOn, Drain, Drain, Drain}},
 		"the service is down":   {moving, web.RoleOperate, []string{MaintenanceOn, DrillRestore, Drain, Drain, Drain}},
 		"under Pacemaker":       {managed, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillRestore, Drain, Drain, Drain}},
-		"no other node is left": {func() op.Snapshot { return cluster(1, 1) }, web.RoleOperate, []string{MaintenanceOn, Drain}},
+		"no other node is left": {func() api.Snapshot { return cluster(1, 1) }, web.RoleOperate, []string{MaintenanceOn, Drain}},
 	} {
 		v := view(t, c.sample(), c.role)
 		offers := v.ClusterOffers()

@@ -4,10 +4,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -100,7 +100,7 @@ type PowerSpec struct {
 }
 
 // NewView returns the parts of a view that follow from keeponed's snapshot.
-func NewView(node core.NodeName, snapshot op.Snapshot, features []diagnosis.Feature) View {
+func NewView(node core.NodeName, snapshot api.Snapshot, features []diagnosis.Feature) View {
 	state := &snapshot.State
 	v := View{
 		Node:      string(node),
@@ -143,7 +143,7 @@ func (v *View) SetCephLayout(layout ceph.Layout, spec core.Spec) {
 const maxReadingAge = opennebula.ProtectionInterval + opennebula.ProtectionTimeout
 
 // SetCloud records the readings of the front-ends, and marks those that the snapshot has made obsolete.
-func (v *View) SetCloud(cloud Cloud, snapshot op.Snapshot) {
+func (v *View) SetCloud(cloud Cloud, snapshot api.Snapshot) {
 	state := &snapshot.State
 	v.Cloud = Cloud{Problem: cloud.Problem, ShutDown: map[string][]int{}, Crashed: map[string]opennebula.Crashed{}}
 	for _, name := range state.ServiceNames() {

@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -55,7 +55,7 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 	if needsService := a.Kind == page.Switchover || a.Kind == page.DrillFailover || a.Kind == page.DrillRestore; needsService && a.Service == "" {
 		return errNoSuch
 	}
-	if a.Shown == (op.Shown{}) {
+	if a.Shown == (api.Shown{}) {
 		a.Shown = shownOf(state, service)
 	} else if err := requests.CheckShown(state, requestOf(*a, 0)); err != nil { // keeponed checks it again
 		return err
@@ -88,7 +88,7 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 			"Then everything is removed. The running service is not touched.", service)
 	case page.DrillFailover:
 		if spec.Manager == core.ManagerPacemaker {
-			return api.Refuse("Pacemaker manages the cluster, so this drill powers the node off: run `keepone drill failover %s` on a node that does not run it", service)
+			return rpc.Refuse("Pacemaker manages the cluster, so this drill powers the node off: run `keepone drill failover %s` on a node that does not run it", service)
 		}
 		plan, err := report.PrepareDrill(seen.snapshot, s.watcher.Views, whatif.Drill{Service: service, AskedOn: s.node, Ceph: s.watcher.awaitSurvey(ctx)})
 		if err != nil {
@@ -102,8 +102,8 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 }
 
 // shownOf returns the state that a form is rendered for.
-func shownOf(state core.State, service core.ServiceName) op.Shown {
-	var shown op.Shown
+func shownOf(state core.State, service core.ServiceName) api.Shown {
+	var shown api.Shown
 	if last := len(state.History) - 1; last >= 0 {
 		shown.Event = state.History[last].ID
 	}
@@ -118,8 +118,8 @@ var requestKinds = map[string]core.RequestKind{
 	page.MaintenanceOn: core.RequestMaintenance, page.MaintenanceOff: core.RequestMaintenanceOff, page.DrillFailover: core.RequestFailover,
 }
 
-func requestOf(a page.Action, lasts time.Duration) op.Request {
-	return op.Request{
+func requestOf(a page.Action, lasts time.Duration) api.Request {
+	return api.Request{
 		Kind: requestKinds[a.Kind], Service: core.ServiceName(a.Service), Node: core.NodeName(a.Node), For: lasts, Drill: a.Kind == page.DrillFailover, Shown: a.Shown,
 	}
 }
@@ -129,7 +129,7 @@ func actionOf(r *http.Request) (a page.Action, known bool) {
 	a = page.Action{Kind: r.PathValue("kind"), Service: r.FormValue("service"), Node: r.FormValue("node"), For: r.FormValue("for"), Reason: r.FormValue("reason")}
 	epoch, _ := strconv.ParseUint(r.FormValue("epoch"), 10, 64) // 0 is not compared
 	event, _ := strconv.ParseUint(r.FormValue("event"), 10, 64)
-	a.ID, a.Shown = r.FormValue("id"), op.Shown{Holder: core.NodeName(r.FormValue("holder")), Epoch: core.Epoch(epoch), Event: event}
+	a.ID, a.Shown = r.FormValue("id"), api.Shown{Holder: core.NodeName(r.FormValue("holder")), Epoch: core.Epoch(epoch), Event: event}
 	return a, slices.Contains(page.Actions, a.Kind)
 }
 
@@ -215,7 +215,7 @@ func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say 
 	ctx, cancel := context.WithTimeout(s.ctx, actionTimeout)
 	defer cancel()
 	onLine := func(line json.RawMessage) {
-		var p op.Progress
+		var p api.Progress
 		if json.Unmarshal(line, &p) == nil && p.Text != "" {
 			say(p.Text)
 		}
@@ -231,14 +231,14 @@ func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say 
 		}
 		return notice{text: fmt.Sprintf("%s. %s", volume.RestoreDrillDone(drilled, core.ServiceName(a.Service)), volume.RestoreDrillText(drilled))}
 	}
-	method, ask := op.MethodRequest, any(requestOf(a, lasts))
+	method, ask := api.MethodRequest, any(requestOf(a, lasts))
 	if a.Kind == page.Mute || a.Kind == page.Unmute {
-		method, ask = op.MethodMute, op.Mute{ID: a.ID, For: lasts}
+		method, ask = api.MethodMute, api.Mute{ID: a.ID, For: lasts}
 	}
 	if a.Kind == page.PowerOn {
-		method, ask = op.MethodPowerOn, op.PowerOn{Machine: core.NodeName(a.Node)}
+		method, ask = api.MethodPowerOn, api.PowerOn{Machine: core.NodeName(a.Node)}
 	}
-	var answer op.Answer
+	var answer api.Answer
 	if err := s.daemon.Call(ctx, token, method, ask, onLine, &answer); err != nil {
 		return failure(err)
 	}
@@ -258,7 +258,7 @@ func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say 
 
 // failure returns the notice for an action without a result.
 func failure(err error) notice {
-	if api.IsRefused(err) {
+	if rpc.IsRefused(err) {
 		return notice{text: "Refused: " + sentence(err.Error()), refused: true}
 	}
 	return notice{text: "It is not known whether this was done: " + sentence(err.Error()) + " The history shows it.", refused: true}

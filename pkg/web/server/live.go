@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
@@ -136,7 +136,7 @@ func (l *streams) update(ctx context.Context, token string) {
 	defer cancel()
 	var user web.User
 	err := l.server.daemon.Call(limited, token, web.MethodUser, struct{}{}, nil, &user)
-	if api.IsRefused(err) {
+	if rpc.IsRefused(err) {
 		l.send(token, reload)
 		return
 	}

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
@@ -142,7 +142,7 @@ func (s *Server) check(ctx context.Context, from netip.Prefix, token string) (we
 	defer cancel()
 	var user web.User
 	err := s.daemon.Call(ctx, token, web.MethodUser, struct{}{}, nil, &user)
-	if api.IsRefused(err) {
+	if rpc.IsRefused(err) {
 		s.guests.refused(from, token)
 		return web.User{}, notLoggedInError(sentence(err.Error()))
 	}
@@ -209,7 +209,7 @@ func (s *Server) beginSession(w http.ResponseWriter, r *http.Request, secret str
 	defer cancel()
 	var made web.LoggedIn
 	err := s.daemon.Call(ctx, secret, web.MethodLogIn, ask, nil, &made)
-	if api.IsRefused(err) {
+	if rpc.IsRefused(err) {
 		return visitor{}, notLoggedInError(sentence(err.Error()))
 	}
 	if err != nil {
@@ -246,7 +246,7 @@ func (s *Server) endSession(r *http.Request) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), userTimeout) // the visitor may close the page
 	defer cancel()
 	err = s.daemon.Call(ctx, cookie.Value, web.MethodLogOut, struct{}{}, nil, &struct{}{})
-	if api.IsRefused(err) { // it has ended already
+	if rpc.IsRefused(err) { // it has ended already
 		s.guests.refused(addressOf(r), cookie.Value)
 		return nil
 	}
@@ -257,7 +257,7 @@ func (s *Server) endSession(r *http.Request) error {
 
 // refuseVisitor shows the login page, with the reason.
 func (s *Server) refuseVisitor(w http.ResponseWriter, r *http.Request, reason error) {
-	if api.IsRefused(reason) { // the session has ended on another node while its check was cached here
+	if rpc.IsRefused(reason) { // the session has ended on another node while its check was cached here
 		reason = notLoggedInError(sentence(reason.Error()))
 	}
 	status, problem := http.StatusServiceUnavailable, s.noAnswer(reason)
@@ -285,7 +285,7 @@ func (s *Server) refuseVisitor(w http.ResponseWriter, r *http.Request, reason er
 
 // noAnswer returns a message that says why keeponed did not respond, and what the visitor can do.
 func (s *Server) noAnswer(reason error) string {
-	if api.CodeOf(reason) == api.CodeNoQuorum { // keeponed did respond
+	if rpc.CodeOf(reason) == rpc.CodeNoQuorum { // keeponed did respond
 		return sentence(reason.Error())
 	}
 	s.log.Debug("no response from keeponed", "err", reason)

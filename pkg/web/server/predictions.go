@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/whatif"
@@ -33,7 +33,7 @@ type predictions struct {
 
 // currentPredictions returns the predictions for a snapshot. It returns none if they are not ready when ctx is done, or if no
 // leader has supplied the facts.
-func (w *watcher) currentPredictions(ctx context.Context, now op.Snapshot) predictions {
+func (w *watcher) currentPredictions(ctx context.Context, now api.Snapshot) predictions {
 	if !now.Facts.Quorum || now.Facts.FromFollower {
 		return predictions{}
 	}
@@ -76,7 +76,7 @@ func holdersOf(state *core.State) string {
 }
 
 // predictLosses returns a prediction for each node that is online, or nil while a new leader waits for the reports of the nodes.
-func (w *watcher) predictLosses(now op.Snapshot, survey ceph.Survey) []report.WhatIf {
+func (w *watcher) predictLosses(now api.Snapshot, survey ceph.Survey) []report.WhatIf {
 	var all []report.WhatIf
 	for _, node := range now.State.Spec.Nodes {
 		if now.State.Nodes[node.Name].State != core.NodeOnline {
@@ -94,7 +94,7 @@ func (w *watcher) predictLosses(now op.Snapshot, survey ceph.Survey) []report.Wh
 
 // possibleDrills returns the services whose failover drill would not be refused. One plan covers all services with the same
 // holder and policy, so that this work grows no faster than that for the losses.
-func (w *watcher) possibleDrills(now op.Snapshot, survey ceph.Survey) map[string]bool {
+func (w *watcher) possibleDrills(now api.Snapshot, survey ceph.Survey) map[string]bool {
 	possible, planned := map[string]bool{}, map[string]bool{}
 	for name, svc := range now.State.Services {
 		if svc.Grant == nil {

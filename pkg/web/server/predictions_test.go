@@ -7,20 +7,20 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 func TestOutdatedPredictionsAreNotShownWhileNewOnesAreComputed(t *testing.T) {
 	for name, c := range map[string]struct {
-		change  func(*op.Snapshot)
+		change  func(*api.Snapshot)
 		isShown bool
 	}{
-		"they are due":      {func(*op.Snapshot) { time.Sleep(predictEvery) }, true},
-		"they have expired": {func(*op.Snapshot) { time.Sleep(predictionLife) }, false},
-		"a node is drained": {func(s *op.Snapshot) { s.State.Nodes["b"] = core.Node{State: core.NodeOnline, Standby: true} }, false},
-		"no leader":         {func(s *op.Snapshot) { s.Facts.FromFollower = true }, false},
+		"they are due":      {func(*api.Snapshot) { time.Sleep(predictEvery) }, true},
+		"they have expired": {func(*api.Snapshot) { time.Sleep(predictionLife) }, false},
+		"a node is drained": {func(s *api.Snapshot) { s.State.Nodes["b"] = core.Node{State: core.NodeOnline, Standby: true} }, false},
+		"no leader":         {func(s *api.Snapshot) { s.Facts.FromFollower = true }, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWatcher(t.Context(), Options{Node: "b", Log: slog.New(slog.DiscardHandler)})

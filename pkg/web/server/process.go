@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/web/launch"
@@ -106,5 +106,5 @@ func (s socket) Call(ctx context.Context, token, method string, request any, onL
 	if err != nil {
 		return fmt.Errorf("encode request: %w", err)
 	}
-	return api.CallLocal(ctx, string(s), web.Method, web.Request{Token: token, Method: method, Body: body}, onLine, answer)
+	return rpc.CallLocal(ctx, string(s), web.Method, web.Request{Token: token, Method: method, Body: body}, onLine, answer)
 }

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
@@ -191,7 +191,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			_ = s.http.Close()
 		}
 	})()
-	err := s.http.ServeTLS(api.LimitConnections(l, maxConnections, maxConnectionsFrom), "", "")
+	err := s.http.ServeTLS(rpc.LimitConnections(l, maxConnections, maxConnectionsFrom), "", "")
 	s.stop()
 	s.streams.wait.Wait()
 	s.actions.wait.Wait()

@@ -19,10 +19,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
@@ -34,9 +34,9 @@ type fakeDaemon struct {
 	ended         []string // sessions
 	holder        core.NodeName
 	calls         map[string]int
-	asked         []op.Request
+	asked         []api.Request
 	refusesLogout error
-	answer        func(send func(string)) (op.Answer, error)
+	answer        func(send func(string)) (api.Answer, error)
 }
 
 func (d *fakeDaemon) count(method string) int {
@@ -61,7 +61,7 @@ func (d *fakeDaemon) Call(_ context.Context, secret, method string, request any,
 	roles := map[string]web.Role{"ann": web.RoleOperate, "bob": web.RoleView}
 	token, _, isSession := strings.Cut(secret, ".")
 	if roles[token] == "" || (token == "ann" && d.revoked) || slices.Contains(d.ended, secret) {
-		return api.Refuse("this token is not valid")
+		return rpc.Refuse("this token is not valid")
 	}
 	var reply any
 	switch method {
@@ -78,8 +78,8 @@ func (d *fakeDaemon) Call(_ context.Context, secret, method string, request any,
 			return d.refusesLogout
 		}
 		d.ended = append(d.ended, secret)
-	case op.MethodSnapshot:
-		reply = op.Snapshot{
+	case api.MethodSnapshot:
+		reply = api.Snapshot{
 			State: core.State{
 				Cluster: "c1", Spec: core.Spec{
 					Cluster: "garage", Nodes: []core.NodeSpec{{Name: "n1"}, {Name: "n2"}}, Services: []core.ServiceSpec{{Name: "one"}},
@@ -88,14 +88,14 @@ func (d *fakeDaemon) Call(_ context.Context, secret, method string, request any,
 				Nodes:    map[core.NodeName]core.Node{"n1": {Name: "n1", State: core.NodeOnline}, "n2": {Name: "n2", State: core.NodeOnline}},
 				Services: map[core.ServiceName]core.Service{"one": {Name: "one", Epoch: 1, Grant: &core.Grant{Node: d.holder, Epoch: 1, Phase: core.PhaseRunning}}},
 			},
-			Facts: op.Facts{Self: "n1", FromFollower: true},
+			Facts: api.Facts{Self: "n1", FromFollower: true},
 		}
-	case op.MethodPowerOn:
-		reply = op.Answer{State: core.RequestDone, Text: string(request.(op.PowerOn).Machine) + " is powered on"}
-	case op.MethodRequest:
-		d.asked = append(d.asked, request.(op.Request))
+	case api.MethodPowerOn:
+		reply = api.Answer{State: core.RequestDone, Text: string(request.(api.PowerOn).Machine) + " is powered on"}
+	case api.MethodRequest:
+		d.asked = append(d.asked, request.(api.Request))
 		found, err := d.answer(func(text string) {
-			line, _ := json.Marshal(op.Progress{Text: text})
+			line, _ := json.Marshal(api.Progress{Text: text})
 			onLine(line)
 		})
 		if err != nil {
@@ -103,7 +103,7 @@ func (d *fakeDaemon) Call(_ context.Context, secret, method string, request any,
 		}
 		reply = found
 	default:
-		return api.Refuse("no method %s", method)
+		return rpc.Refuse("no method %s", method)
 	}
 	text, err := json.Marshal(reply)
 	if err != nil {
@@ -140,7 +140,7 @@ func certificateFor(t *testing.T) tls.Certificate {
 func newSite(t *testing.T) *site {
 	t.Helper()
 	pair, daemon := certificateFor(t), &fakeDaemon{holder: "n1"}
-	daemon.answer = func(func(string)) (op.Answer, error) { return op.Answer{State: core.RequestDone}, nil }
+	daemon.answer = func(func(string)) (api.Answer, error) { return api.Answer{State: core.RequestDone}, nil }
 	s := New(Options{Node: "n1", Daemon: daemon, Log: slog.New(slog.DiscardHandler), Certificate: func() *tls.Certificate { return &pair }})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -306,7 +306,7 @@ func TestCrossSite(t *testing.T) {
 	ann := s.logIn("127.0.0.1", "ann")
 	for _, headers := range [][]string{{"Sec-Fetch-Site", "cross-site"}, {"Sec-Fetch-Site", "same-site"}, {"Origin", "https://other.example"}} {
 		answer, _ := s.ask(ann, "/do/drain", url.Values{"node": {"n2"}, "confirm": {"yes"}}, headers...)
-		if answer.StatusCode != http.StatusForbidden || s.daemon.count(op.MethodRequest) > 0 {
+		if answer.StatusCode != http.StatusForbidden || s.daemon.count(api.MethodRequest) > 0 {
 			t.Errorf("%v: %s", headers, answer.Status)
 		}
 	}
@@ -314,8 +314,8 @@ func TestCrossSite(t *testing.T) {
 
 func TestActions(t *testing.T) {
 	s := newSite(t)
-	s.daemon.answer = func(func(string)) (op.Answer, error) {
-		return op.Answer{State: core.RequestDone, Text: "one answers on n2"}, nil
+	s.daemon.answer = func(func(string)) (api.Answer, error) {
+		return api.Answer{State: core.RequestDone, Text: "one answers on n2"}, nil
 	}
 	ann, bob := s.logIn("127.0.0.1", "ann"), s.logIn("127.0.0.1", "bob")
 	shows := func(c *http.Client, want string) {
@@ -341,18 +341,18 @@ func TestActions(t *testing.T) {
 	if answer, _ := s.ask(ann, "/do/fence?node=n2", nil); answer.StatusCode != http.StatusNotFound {
 		t.Errorf("fence: %s", answer.Status)
 	}
-	if n := s.daemon.count(op.MethodRequest); n > 0 {
+	if n := s.daemon.count(api.MethodRequest); n > 0 {
 		t.Errorf("%d requests without a right or confirmation", n)
 	}
 	if answer, _ := s.ask(ann, "/do/switchover", move); answer.StatusCode != http.StatusSeeOther {
 		t.Errorf("switchover: %s", answer.Status)
 	}
 	shows(ann, "Done: one answers on n2.")
-	if want := (op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n2", Shown: op.Shown{Holder: "n1", Epoch: 1}}); !slices.Equal(s.daemon.asked, []op.Request{want}) {
+	if want := (api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n2", Shown: api.Shown{Holder: "n1", Epoch: 1}}); !slices.Equal(s.daemon.asked, []api.Request{want}) {
 		t.Errorf("asked for %+v", s.daemon.asked)
 	}
 	s.daemon.change(func() {
-		s.daemon.answer = func(func(string)) (op.Answer, error) { return op.Answer{}, api.Refuse("no other node can take it") }
+		s.daemon.answer = func(func(string)) (api.Answer, error) { return api.Answer{}, rpc.Refuse("no other node can take it") }
 	})
 	s.ask(ann, "/do/switchover", move)
 	shows(ann, "Refused: no other node can take it.")
@@ -414,12 +414,12 @@ func TestLive(t *testing.T) {
 	for _, p := range pages {
 		await(p, "event: live\ndata: ")
 	}
-	before, began := s.daemon.count(op.MethodSnapshot), time.Now()
+	before, began := s.daemon.count(api.MethodSnapshot), time.Now()
 	s.daemon.change(func() { s.daemon.holder = "n2" })
 	for _, p := range pages {
 		await(p, "n2")
 	}
-	if looks, most := s.daemon.count(op.MethodSnapshot)-before, int(time.Since(began)/freshFor)+2; looks > most {
+	if looks, most := s.daemon.count(api.MethodSnapshot)-before, int(time.Since(began)/freshFor)+2; looks > most {
 		t.Errorf("keeponed was asked %d times, at most %d are needed", looks, most)
 	}
 	s.daemon.change(func() { s.daemon.revoked = true })

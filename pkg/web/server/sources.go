@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -54,7 +54,7 @@ func newSources(ctx context.Context, daemon Daemon) *sources {
 }
 
 // refresh starts the fetches that are due. They use the token of a visitor.
-func (s *sources) refresh(token string, now op.Snapshot) {
+func (s *sources) refresh(token string, now api.Snapshot) {
 	state := &now.State
 	if state.Spec.Cluster == "" {
 		return
@@ -120,7 +120,7 @@ func (s *sources) awaitSurvey(ctx context.Context) ceph.Survey {
 }
 
 // addTo adds the newest values to a view.
-func (s *sources) addTo(v *page.View, now op.Snapshot) {
+func (s *sources) addTo(v *page.View, now api.Snapshot) {
 	survey, _ := s.survey.newest()
 	v.SetCephLayout(survey.Layout, now.State.Spec)
 	if usesCeph(&now.State) {
@@ -174,8 +174,8 @@ func volumeChanges(state *core.State) string {
 type caller func(ctx context.Context, method string, request, answer any) error
 
 func (call caller) fetchSurvey(ctx context.Context, last ceph.Survey) (ceph.Survey, error) {
-	var found op.Ceph
-	if err := call(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
+	var found api.Ceph
+	if err := call(ctx, api.MethodCeph, struct{}{}, &found); err != nil {
 		return last, err
 	}
 	if found.Problem != "" {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 )
 
 // TestUpdates: an open page gets the whole state once, and then its changes or that there are none.
@@ -60,9 +60,9 @@ func TestNoAnswer(t *testing.T) {
 		reason error
 		want   string
 	}{
-		{&api.Error{Code: api.CodeNoQuorum, Message: "n1 does not have the cluster's state yet"}, "n1 does not have the cluster's state yet."},
-		{&api.Error{Code: api.CodeUnknown, Message: "the request may still be in progress"}, "keeponed on n1 does not respond."},
-		{api.ErrNoDaemon, "keeponed on n1 does not respond."},
+		{&rpc.Error{Code: rpc.CodeNoQuorum, Message: "n1 does not have the cluster's state yet"}, "n1 does not have the cluster's state yet."},
+		{&rpc.Error{Code: rpc.CodeUnknown, Message: "the request may still be in progress"}, "keeponed on n1 does not respond."},
+		{rpc.ErrNoDaemon, "keeponed on n1 does not respond."},
 	} {
 		if got := s.noAnswer(c.reason); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%v: %q", c.reason, got)

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
 
@@ -21,7 +21,7 @@ const (
 // clusterView is keeponed's response to one poll.
 type clusterView struct {
 	at       time.Time
-	snapshot op.Snapshot
+	snapshot api.Snapshot
 	view     page.View // without a user
 }
 
@@ -68,7 +68,7 @@ func (w *watcher) pollAfter(ctx context.Context, token string, at time.Time) (cl
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	next := clusterView{at: time.Now()}
-	if err := w.Daemon.Call(ctx, token, op.MethodSnapshot, struct{}{}, nil, &next.snapshot); err != nil {
+	if err := w.Daemon.Call(ctx, token, api.MethodSnapshot, struct{}{}, nil, &next.snapshot); err != nil {
 		return clusterView{}, err
 	}
 	waiting, stopWaiting := context.WithTimeout(ctx, sourceWait)

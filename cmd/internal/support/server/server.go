@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/cmd/internal/support"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
@@ -25,11 +25,11 @@ func Register(d *feature.Daemon) {
 	d.Peers.Handle(support.Method, func(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
 		var request support.Request
 		if err := format1.Unmarshal(body, &request); err != nil {
-			return nil, api.Refuse("read request: %v", err)
+			return nil, rpc.Refuse("read request: %v", err)
 		}
 		return self.Read(ctx, request.Part)
 	})
-	d.Local.Handle(support.Method, api.AccessChange, api.Typed(func(ctx context.Context, _ api.Caller, request support.Request, _ func(any) error) (any, error) {
+	d.Local.Handle(support.Method, rpc.AccessChange, rpc.Typed(func(ctx context.Context, _ rpc.Caller, request support.Request, _ func(any) error) (any, error) {
 		ctx, cancel := context.WithTimeout(ctx, support.CallTimeout)
 		defer cancel()
 		var text []byte

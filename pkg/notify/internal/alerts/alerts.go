@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -42,7 +42,7 @@ type stored struct {
 type Recorder struct {
 	Cluster  table.Cluster
 	Leads    func() bool
-	Facts    func(context.Context) op.Facts
+	Facts    func(context.Context) api.Facts
 	Features []diagnosis.Feature
 	Log      *slog.Logger
 
@@ -79,7 +79,7 @@ func (r *Recorder) round(ctx context.Context) error {
 	}
 	ctx, cancel := clock.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	commands, err := r.due(op.Snapshot{State: state, Facts: r.Facts(ctx)})
+	commands, err := r.due(api.Snapshot{State: state, Facts: r.Facts(ctx)})
 	for _, command := range commands {
 		_, refusal := r.Cluster.Propose(ctx, command)
 		err = errors.Join(err, refusal)
@@ -88,7 +88,7 @@ func (r *Recorder) round(ctx context.Context) error {
 }
 
 // due returns the commands for the changes that have lasted long enough, and for the rows that have expired.
-func (r *Recorder) due(snapshot op.Snapshot) ([]core.SetRow, error) {
+func (r *Recorder) due(snapshot api.Snapshot) ([]core.SetRow, error) {
 	state, now := &snapshot.State, snapshot.Facts.Now
 	before := r.since
 	r.since = map[changeKey]core.Time{}
@@ -120,7 +120,7 @@ func (r *Recorder) due(snapshot op.Snapshot) ([]core.SetRow, error) {
 }
 
 // changesOf returns the findings of an alert that are new or more severe, and those that are over.
-func changesOf(alert diagnosis.Alert, snapshot op.Snapshot, status diagnosis.Status) []change {
+func changesOf(alert diagnosis.Alert, snapshot api.Snapshot, status diagnosis.Status) []change {
 	if alert.After == 0 {
 		return nil
 	}

@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
 
 // site is a cluster with one declared alert, about the fan of node a.
 type site struct {
 	t        *testing.T
-	snapshot op.Snapshot
+	snapshot api.Snapshot
 	recorder Recorder
 	received uint64
 
@@ -34,7 +34,7 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) checkFan(_ op.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) bool {
+func (s *site) checkFan(_ api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) bool {
 	if s.isBroken && !s.isSilent {
 		list.Report(s.rank, diagnosis.Finding{Kind: "fan", Subject: diagnosis.AboutNode("a"), Title: diagnosis.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
 	}

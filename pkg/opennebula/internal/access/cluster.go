@@ -3,7 +3,7 @@ package access
 import (
 	"context"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
@@ -14,7 +14,7 @@ func (d *Daemon) LeaderView(ctx context.Context) (core.View, error) {
 	if facts := d.SettledFacts(ctx); facts.Quorum && !facts.FromFollower && facts.View.Settled {
 		return facts.View, nil
 	}
-	return core.View{}, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off: try again in a few seconds"}
+	return core.View{}, &rpc.Error{Code: rpc.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off: try again in a few seconds"}
 }
 
 // RestartCluster implements restart.Cluster.

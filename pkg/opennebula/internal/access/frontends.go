@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/node/container"
@@ -58,7 +58,7 @@ func (d *Daemon) ExecIn(service core.ServiceName) container.Exec {
 // the error includes advice.
 func Unanswered(service core.ServiceName, err error) error {
 	if errors.Is(err, oned.ErrLogin) {
-		return api.Refuse("%v", WithLoginAdvice(service, err))
+		return rpc.Refuse("%v", WithLoginAdvice(service, err))
 	}
 	return fmt.Errorf("OpenNebula has not responded: %w", err)
 }
@@ -95,7 +95,7 @@ func (d *Daemon) Client(service core.ServiceName) (*oned.Client, error) {
 func LoginProbe(spec core.ServiceSpec) (core.ProbeSpec, error) {
 	at := slices.IndexFunc(spec.Probes, core.ProbeSpec.LogsIn)
 	if at < 0 {
-		return core.ProbeSpec{}, api.Refuse("keepone has not found OpenNebula in service %q. %s", spec.Name, opennebula.NoProbeAdvice)
+		return core.ProbeSpec{}, rpc.Refuse("keepone has not found OpenNebula in service %q. %s", spec.Name, opennebula.NoProbeAdvice)
 	}
 	return spec.Probes[at], nil
 }
@@ -111,7 +111,7 @@ func (d *Daemon) FrontEndHolder(service core.ServiceName) (core.NodeName, error)
 		return "", err
 	}
 	if holder == "" {
-		return "", api.Refuse("service %q is not running: run `keepone service start %[1]s` first", service)
+		return "", rpc.Refuse("service %q is not running: run `keepone service start %[1]s` first", service)
 	}
 	return holder, nil
 }

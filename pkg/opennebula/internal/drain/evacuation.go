@@ -8,14 +8,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -55,7 +55,7 @@ type guestCount struct {
 
 // remark tells the operator of a drain how many VMs stay on the node, and enables the host after an
 // undrain. It is one of requests.Server.Remarks.
-func (s *Server) remark(ctx context.Context, c requests.Caller, ask op.Request) func(error) string {
+func (s *Server) remark(ctx context.Context, c requests.Caller, ask api.Request) func(error) string {
 	switch ask.Kind {
 	case core.RequestDrain:
 		count := s.countGuests(ctx, c, ask.Node)
@@ -105,11 +105,11 @@ func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.N
 func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebula.Guests, send func(any) error) (opennebula.GuestsMoved, error) {
 	state := s.Cluster.State()
 	if _, member := state.Nodes[ask.Node]; !member {
-		return opennebula.GuestsMoved{}, api.Refuse("node %q is not a member: `keepone node list` shows them", ask.Node)
+		return opennebula.GuestsMoved{}, rpc.Refuse("node %q is not a member: `keepone node list` shows them", ask.Node)
 	}
 	frontEnds := s.RunningFrontEnds()
 	if len(frontEnds) == 0 {
-		return opennebula.GuestsMoved{}, api.Refuse("no service with an opennebula probe runs now, so keepone can't migrate the virtual machines. Without --guests, they stay on the node")
+		return opennebula.GuestsMoved{}, rpc.Refuse("no service with an opennebula probe runs now, so keepone can't migrate the virtual machines. Without --guests, they stay on the node")
 	}
 	var all opennebula.GuestsMoved
 	for service := range frontEnds {
@@ -131,7 +131,7 @@ func (s *Server) moveGuestsOf(ctx context.Context, c requests.Caller, order gues
 	progress := requests.NewProgress(ctx, send)
 	for began := clock.Now(ctx); ; {
 		holder := s.RunningFrontEnds()[order.Service]
-		err := error(api.Refuse("%s is not running: see `keepone status`", order.Service))
+		err := error(rpc.Refuse("%s is not running: see `keepone status`", order.Service))
 		var moved opennebula.GuestsMoved
 		if holder == "" {
 			progress.Say(fmt.Sprintf("waiting until %s runs again: the migration continues then", order.Service))
@@ -195,7 +195,7 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 		say(fmt.Sprintf("%s has no host for %s", order.Service, order.Node))
 		return opennebula.GuestsMoved{}, nil
 	case e.host.State.Failed() || s.Facts(ctx).View.Nodes[order.Node].Live != core.LiveOnline:
-		return opennebula.GuestsMoved{}, api.Refuse("%s is not online, or OpenNebula does not reach it, so its virtual machines can't be migrated. If it is lost: `keepone fence %[1]s`", order.Node)
+		return opennebula.GuestsMoved{}, rpc.Refuse("%s is not online, or OpenNebula does not reach it, so its virtual machines can't be migrated. If it is lost: `keepone fence %[1]s`", order.Node)
 	}
 	e.evacuationRecord = s.evacuations.take(key, clock.Now(ctx))
 	e.isOfPlan = s.IsPlanActive(new(s.Cluster.State()))

@@ -9,12 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -379,7 +379,7 @@ func TestProgressNamesFiveVMs(t *testing.T) {
 func TestFailedUndrainLeavesTheHostDisabled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, _ := newRebooted(t)
-		text := m.remark(t.Context(), accesstest.Root, op.Request{Kind: core.RequestUndrain, Node: "n3"})(accesstest.ErrBroken)
+		text := m.remark(t.Context(), accesstest.Root, api.Request{Kind: core.RequestUndrain, Node: "n3"})(accesstest.ErrBroken)
 		if orders := m.cloud.Taken(); text != "" || orders != nil {
 			t.Errorf("did %q, and says %q", orders, text)
 		}

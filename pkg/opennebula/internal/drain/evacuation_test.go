@@ -7,12 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -20,7 +20,7 @@ import (
 func TestDrainCountsGuests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
-		accesstest.ChangeFacts(s.Daemon, func(f *op.Facts) { f.View.Voters = nil }) // no remark about the quorum
+		accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.View.Voters = nil }) // no remark about the quorum
 		if text, _ := cluster.Request(t, s.Daemon, core.RequestDrain); text != "n3 is empty and on standby" {
 			t.Errorf("no guests: %q", text)
 		}
@@ -152,7 +152,7 @@ func TestGuestsOfLostNode(t *testing.T) {
 		cloud.Add(3, 3)
 		cluster.Live["n3"] = core.LiveDown
 		for _, node := range []core.NodeName{"n1", "n3", "n9"} {
-			if _, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: node, For: time.Hour}, requeststest.Ignore); !api.IsRefused(err) {
+			if _, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: node, For: time.Hour}, requeststest.Ignore); !rpc.IsRefused(err) {
 				t.Errorf("%s: %v", node, err)
 			}
 		}

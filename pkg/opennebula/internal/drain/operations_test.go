@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -34,7 +34,7 @@ func TestMoveWaitsForOperations(t *testing.T) {
 				vm.At, vm.Then = time.Now().Add(c.lasts), func() { vm.LCM = oned.LCMRunning }
 			}
 			began := time.Now()
-			answer, err := s.Do(t.Context(), accesstest.Root, op.Request{Kind: core.RequestSwitchover, Service: "one", NoWait: true}, requeststest.Ignore)
+			answer, err := s.Do(t.Context(), accesstest.Root, api.Request{Kind: core.RequestSwitchover, Service: "one", NoWait: true}, requeststest.Ignore)
 			isNamed := strings.Contains(answer.Text, c.interrupted) && (answer.Interrupted == "") == (c.interrupted == "")
 			if waited := time.Since(began); err != nil || !isNamed || (waited-c.waits).Abs() > time.Second {
 				t.Errorf("after %s: %+v, %v", waited, answer, err)
@@ -48,7 +48,7 @@ func TestRefusedMoveDoesNotWait(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Add(3, accesstest.LCMMigrate)
 		began := time.Now()
-		_, err := s.Do(t.Context(), accesstest.Root, op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n9"}, requeststest.Ignore)
+		_, err := s.Do(t.Context(), accesstest.Root, api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n9"}, requeststest.Ignore)
 		if err == nil || time.Since(began) > 0 {
 			t.Errorf("after %s: %v", time.Since(began), err)
 		}
@@ -66,7 +66,7 @@ func TestWaitingMoveCanEndWithoutAnEffect(t *testing.T) {
 			} else {
 				time.AfterFunc(3*time.Second, func() { cluster.ChangeService(func(s *core.Service) { s.Epoch++ }) })
 			}
-			_, err := s.Do(ctx, accesstest.Root, op.Request{Kind: core.RequestSwitchover, Service: "one", NoWait: true}, requeststest.Ignore)
+			_, err := s.Do(ctx, accesstest.Root, api.Request{Kind: core.RequestSwitchover, Service: "one", NoWait: true}, requeststest.Ignore)
 			if !accesstest.ErrorContains(err, want) || len(cluster.State().Requests) > 0 {
 				t.Errorf("%v, and the requests are %+v", err, cluster.State().Requests)
 			}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -31,7 +31,7 @@ const predictionTimeout = 15 * time.Second
 // allDomains is opennebula.MethodDomains.
 func (s *Server) allDomains(ctx context.Context, c requests.Caller, node core.NodeName, _ func(any) error) (opennebula.Domains, error) {
 	domains, err := requests.Ask[opennebula.Domains](ctx, s.Server, c, node, workAllDomains, struct{}{}, func(string) {})
-	if !api.IsRefused(err) {
+	if !rpc.IsRefused(err) {
 		return domains, err
 	}
 	// A node below level 16 refuses that work.
@@ -69,7 +69,7 @@ func (s *Server) predictMigration(ctx context.Context, c requests.Caller, node c
 			continue
 		}
 		if holders[spec.Name] == "" {
-			return opennebula.Migration{}, api.Refuse("%s is not running", spec.Name)
+			return opennebula.Migration{}, rpc.Refuse("%s is not running", spec.Name)
 		}
 		order := guestOrder{Service: spec.Name, Node: node}
 		one, err := requests.Ask[opennebula.Migration](ctx, s.Server, c, holders[spec.Name], workPredictMigration, order, func(string) {})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -27,9 +27,9 @@ func (s *Server) checkRemoval(ctx context.Context, c requests.Caller, node core.
 		names, err := s.dependentVMs(ctx, c, &state, guestOrder{Service: service, Node: node})
 		switch {
 		case err != nil:
-			return api.Refuse("it is not known whether VMs depend on %s: %v. Try again when the front-end responds, or use --force", node, err)
+			return rpc.Refuse("it is not known whether VMs depend on %s: %v. Try again when the front-end responds, or use --force", node, err)
 		case names != "":
-			return api.Refuse("VMs depend on %s: %s. %s. With --force, keepone removes the node and never restarts them", node, names, howToFreeVMs(state.Nodes[node]))
+			return rpc.Refuse("VMs depend on %s: %s. %s. With --force, keepone removes the node and never restarts them", node, names, howToFreeVMs(state.Nodes[node]))
 		}
 	}
 	return nil

@@ -3,7 +3,7 @@
 package drain
 
 import (
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -22,10 +22,10 @@ func (s *Server) Handle() {
 	s.RemovalChecks = append(s.RemovalChecks, s.checkRemoval)
 	s.Remarks = append(s.Remarks, s.remark)
 	s.Quiesce = s.awaitOperations
-	requests.Handle(s.Server, opennebula.MethodGuests, api.AccessChange, s.moveGuests)
-	requests.Handle(s.Server, opennebula.MethodReturnHost, api.AccessChange, s.returnHost)
-	requests.Handle(s.Server, opennebula.MethodDomains, api.AccessChange, s.allDomains)
-	requests.Handle(s.Server, opennebula.MethodPredictMigration, api.AccessChange, s.predictMigration)
+	requests.Handle(s.Server, opennebula.MethodGuests, rpc.AccessChange, s.moveGuests)
+	requests.Handle(s.Server, opennebula.MethodReturnHost, rpc.AccessChange, s.returnHost)
+	requests.Handle(s.Server, opennebula.MethodDomains, rpc.AccessChange, s.allDomains)
+	requests.Handle(s.Server, opennebula.MethodPredictMigration, rpc.AccessChange, s.predictMigration)
 	requests.HandleWork(s.Server, workCountGuests, s.countGuestsHere)
 	requests.HandleWork(s.Server, workListOperations, s.listOperationsHere)
 	requests.HandleWork(s.Server, workMoveGuests, s.moveGuestsHere)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
@@ -41,7 +41,7 @@ func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.No
 		text, err := requests.Ask[string](ctx, s.Server, c, holder, workEnableHost, guestOrder{Service: service, Node: node}, func(line string) { waitsFor = line })
 		switch {
 		case err == nil:
-		case api.IsRefused(err):
+		case rpc.IsRefused(err):
 			text = err.Error()
 		default:
 			text = cmp.Or(waitsFor, fmt.Sprintf("%s has not responded: if `onehost list` shows %s as disabled or offline, repeat `keepone undrain %[2]s`", service, node))
@@ -60,7 +60,7 @@ func (s *Server) returnHost(ctx context.Context, c requests.Caller, node core.No
 		return struct{}{}, nil
 	}
 	if text, done := s.enableHost(ctx, c, node); !done {
-		return struct{}{}, api.Refuse("%s", text)
+		return struct{}{}, rpc.Refuse("%s", text)
 	}
 	return struct{}{}, nil
 }
@@ -71,7 +71,7 @@ func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder,
 	defer cancel()
 	key := evacuationKey{order.Service, order.Node}
 	if !s.undrains.begin(key, cancel) {
-		return "", api.Refuse("%s", waitsForLogin(order.Node))
+		return "", rpc.Refuse("%s", waitsForLogin(order.Node))
 	}
 	defer s.undrains.end(key)
 	client, err := s.Client(order.Service)
@@ -130,7 +130,7 @@ func (s *Server) resetMonitoring(ctx context.Context, client *oned.Client, host 
 		return err
 	}
 	if !drained[host.ID] {
-		return api.Refuse("%s was changed in OpenNebula meanwhile, so keepone leaves that host as it is. `onehost list` shows its state", order.Node)
+		return rpc.Refuse("%s was changed in OpenNebula meanwhile, so keepone leaves that host as it is. `onehost list` shows its state", order.Node)
 	}
 	if err := client.SetHost(ctx, host.ID, oned.OfflineHost); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (s *Server) awaitLogin(ctx context.Context, host string, order guestOrder, 
 		}
 		if clock.Since(ctx, began) >= loginWait {
 			s.Log.Warn("a host stays disabled in OpenNebula after its undrain", "host", host, "err", err)
-			return api.Refuse("%s stays disabled in OpenNebula: %v. After the repair, repeat `keepone undrain %[1]s`", order.Node, err)
+			return rpc.Refuse("%s stays disabled in OpenNebula: %v. After the repair, repeat `keepone undrain %[1]s`", order.Node, err)
 		}
 		say(waitsForLogin(order.Node))
 		if err := clock.Pause(ctx, loginEvery); err != nil {

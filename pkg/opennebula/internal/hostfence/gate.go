@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -87,9 +87,9 @@ func (s *Server) checkGate(ctx context.Context, service core.ServiceName, machin
 	case verdict.Allows(), s.needsNoPowerOff(ctx, &state, view, machine):
 		return nil
 	case verdict.Waits():
-		return tooEarly{api.Refuse("%s is not fenced yet, because %s. %s", machine, verdict.Reason, diagnosis.SkipWait(&state, machine))}
+		return tooEarly{rpc.Refuse("%s is not fenced yet, because %s. %s", machine, verdict.Reason, diagnosis.SkipWait(&state, machine))}
 	}
-	return api.Refuse("%s is not fenced, because %s", machine, verdict.Reason)
+	return rpc.Refuse("%s is not fenced, because %s", machine, verdict.Reason)
 }
 
 // withFacts adds what OpenNebula and Ceph know about the machine.

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -20,7 +20,7 @@ func TestHookWaitsForASilentNode(t *testing.T) {
 		l := accesstest.NewLed(t, core.Level)
 		l.Silent["c"] = true
 		s, began := front(l, "b", false, nil), time.Now()
-		accesstest.ChangeFacts(s.Daemon, func(f *op.Facts) { f.View.Nodes["c"] = core.NodeView{Live: core.LiveDown, Silent: time.Since(began)} })
+		accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.View.Nodes["c"] = core.NodeView{Live: core.LiveDown, Silent: time.Since(began)} })
 		l.Run(func(ctx context.Context) {
 			var said []string
 			answer, err := s.FenceHost(ctx, "one", "c", func(text string) { said = append(said, text) })

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -50,7 +50,7 @@ func (s *Server) hostGuard(ctx context.Context, _ requests.Caller, ask opennebul
 	case opennebula.GuardRemove:
 		answer.KeyIsValid, err = s.removeGuard(ctx, name)
 	default:
-		err = api.Refuse("unknown step %q", ask.Action)
+		err = rpc.Refuse("unknown step %q", ask.Action)
 	}
 	return answer, err
 }
@@ -91,14 +91,14 @@ func hostNamed(spec core.Spec, names []string) (core.NodeName, error) {
 		case known && spec.Host(machine) != nil:
 			return machine, nil
 		case known:
-			return "", api.Refuse("%s is a node of the cluster, so it has a guard already", machine)
+			return "", rpc.Refuse("%s is a node of the cluster, so it has a guard already", machine)
 		}
 	}
 	if len(names) == 0 {
-		return "", api.Refuse("the request names no host")
+		return "", rpc.Refuse("the request names no host")
 	}
 	last := core.Truncate(names[len(names)-1], access.MaxHostName)
-	return "", api.Refuse("the cluster document has no [[host]] with the name %s. Add these lines to the output of `keepone config show --document`, load it with `keepone config apply`, then repeat the command:\n\n"+
+	return "", rpc.Refuse("the cluster document has no [[host]] with the name %s. Add these lines to the output of `keepone config show --document`, load it with `keepone config apply`, then repeat the command:\n\n"+
 		"[[host]]\nname = %q\nhost_name = %q    # as in `onehost list`\n[host.bmc]\naddress = \"…\"\nuser = \"…\"\npassword = \"…\"",
 		core.Truncate(strings.Join(slices.Compact(names), " or "), access.MaxHostName), core.NodeFromHostName(last), last)
 }
@@ -204,9 +204,9 @@ func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName,
 		hasListened := answered && (view.BootID != "" || node == s.Node)
 		switch {
 		case view.Live == core.LiveOnline:
-			return api.Refuse("%s is not fenced, because it runs: %s receives its heartbeats", host.Name, node)
+			return rpc.Refuse("%s is not fenced, because it runs: %s receives its heartbeats", host.Name, node)
 		case hasListened && view.Silent+viewTimeout < after:
-			return api.Refuse("%s is not fenced, because %s has missed its heartbeats for only %s", host.Name, node, view.Silent.Round(time.Second))
+			return rpc.Refuse("%s is not fenced, because %s has missed its heartbeats for only %s", host.Name, node, view.Silent.Round(time.Second))
 		}
 	}
 	advice := fmt.Sprintf("Only its guard is silent: run `keepone host add root@%s` again", host.Name)
@@ -228,14 +228,14 @@ func (s *Server) checkReportedOff(ctx context.Context, host core.HostSpec, login
 		hearer = s.hearerOf(ctx, host.Name)
 	}
 	if hearer != "" {
-		return api.Refuse(wrongDevice, host.Name, string(hearer)+" receives its heartbeats")
+		return rpc.Refuse(wrongDevice, host.Name, string(hearer)+" receives its heartbeats")
 	}
 	wait := offLoginTimeout
 	if host.BMC.GUID != "" && len(host.BMC.Devices) == 0 { // the BMC has proven whose it is, as that of a node does
 		wait = 0
 	}
 	if login.succeedsWithin(ctx, wait) {
-		return api.Refuse(wrongDevice, host.Name, "the front-end can log in there")
+		return rpc.Refuse(wrongDevice, host.Name, "the front-end can log in there")
 	}
 	return nil
 }

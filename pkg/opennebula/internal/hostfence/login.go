@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
@@ -115,10 +115,10 @@ func (s *Server) checkLoginFails(ctx context.Context, service core.ServiceName, 
 // checkFails waits for the login, and returns an error unless it was tried and has failed.
 func (a *loginAttempt) checkFails(ctx context.Context, machine core.NodeName, advice string) error {
 	if a.succeedsWithin(ctx, loginTimeout) {
-		return api.Refuse("%s is not fenced, because it runs: the front-end can log in there. %s", machine, advice)
+		return rpc.Refuse("%s is not fenced, because it runs: the front-end can log in there. %s", machine, advice)
 	}
 	if err := a.whyNotTried(); err != nil { // this node may have been paused, so that every machine seems silent
-		return api.Refuse("%s is not fenced, because the front-end can't try to log in there: %v", machine, err)
+		return rpc.Refuse("%s is not fenced, because the front-end can't try to log in there: %v", machine, err)
 	}
 	return nil
 }

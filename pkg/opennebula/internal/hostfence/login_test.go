@@ -13,15 +13,15 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -36,7 +36,7 @@ func guardedFront(l *accesstest.Led, off bool, own core.HostView, others func() 
 	}
 	s, other := front(l, "b", off, nil), front(l, "a", off, nil)
 	s.OwnView, other.OwnView = viewOf(func() core.HostView { return own }), viewOf(others)
-	accesstest.ChangeFacts(s.Daemon, func(f *op.Facts) { f.View.Hosts = hostViews{"kvm7": own} })
+	accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.View.Hosts = hostViews{"kvm7": own} })
 	s.Call = func(ctx context.Context, _ core.NodeName, _ string, request, response any) error {
 		body, _ := json.Marshal(request)
 		answer, err := other.ServeHolder(ctx, "b", body)
@@ -86,7 +86,7 @@ func TestGuardedHostThatRunsIsNotFenced(t *testing.T) {
 				if c.says == "" && (err != nil || time.Since(began) != c.takes) {
 					t.Errorf("after %s: %v", time.Since(began), err)
 				}
-				if c.says != "" && (!api.IsRefused(err) || !strings.Contains(err.Error(), c.says)) {
+				if c.says != "" && (!rpc.IsRefused(err) || !strings.Contains(err.Error(), c.says)) {
 					t.Errorf("%v", err)
 				}
 			})
@@ -117,7 +117,7 @@ func TestSilentNodeWithALoginIsNotFenced(t *testing.T) {
 			cloud.Host(1).Name = "n1.example.org"
 			accesstest.RespondToLogins(s.Daemon, "n1.example.org", func() int { return login })
 			_, err := s.FenceHost(t.Context(), "one", "n1", requeststest.Silently)
-			if api.IsRefused(err) != refused || (len(cluster.State().Requests) == 0) != refused {
+			if rpc.IsRefused(err) != refused || (len(cluster.State().Requests) == 0) != refused {
 				t.Errorf("ssh exits with %d: %v, requests %+v", login, err, cluster.State().Requests)
 			}
 		})

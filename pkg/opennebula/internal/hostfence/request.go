@@ -8,13 +8,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -59,7 +59,7 @@ func (f *hostFence) isOver(cluster requests.Cluster, machine core.NodeName, now 
 		// I3: cluster time can go back with a new leader, and the machine may have booted since the response.
 		return r.State != core.RequestOpen && state.AgeOf(r.Closed, cluster.Now(), now) > answerValid
 	}
-	if api.IsRefused(f.err) { // perhaps because of another node's request, which this one did not know yet
+	if rpc.IsRefused(f.err) { // perhaps because of another node's request, which this one did not know yet
 		_, open := state.OpenHostFence(machine)
 		return open || now.Sub(f.at) > answerValid
 	}
@@ -70,10 +70,10 @@ func (f *hostFence) isOver(cluster requests.Cluster, machine core.NodeName, now 
 // proven off, or with the reason why it is not. It waits while the machine may still return.
 // Only the holder of the service may call it. The fence continues if the
 // caller disconnects.
-func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
+func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (api.Answer, error) {
 	machine, err := s.machineOf(service, host)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	patient, cancel := clock.WithTimeout(ctx, core.PlannedAbsenceWait)
 	defer cancel()
@@ -88,7 +88,7 @@ func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host s
 }
 
 // FenceHostNow is FenceHost with a refusal instead of a wait for a machine that may still return.
-func (s *Server) FenceHostNow(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
+func (s *Server) FenceHostNow(ctx context.Context, service core.ServiceName, host string, say func(string)) (api.Answer, error) {
 	advice := func(machine core.NodeName) string { return ". " + s.afterFailedFence(service, machine) }
 	return s.fenceHost(ctx, service, host, say, advice)
 }
@@ -106,16 +106,16 @@ func (s *Server) FenceForRestart(ctx context.Context, service core.ServiceName, 
 // fenceHost is FenceHostNow for a caller with its own advice, which is appended to the reason of a failure.
 func (s *Server) fenceHost(
 	ctx context.Context, service core.ServiceName, host string, say func(string), advice func(core.NodeName) string,
-) (op.Answer, error) {
+) (api.Answer, error) {
 	ctx, cancel := clock.WithTimeout(ctx, hostFenceTimeout)
 	defer cancel()
 	machine, err := s.machineOf(service, host)
 	if err != nil {
-		return op.Answer{}, err
+		return api.Answer{}, err
 	}
 	// A leader of an older version does not check the level of a request.
 	if s.Cluster.State().Level < core.LevelOf(core.AddRequest{RequestKind: core.RequestHostFence}) {
-		return op.Answer{}, api.Refuse("%s is not fenced, because the cluster is being upgraded. When every node runs the new version: `keepone upgrade finalize`", machine)
+		return api.Answer{}, rpc.Refuse("%s is not fenced, because the cluster is being upgraded. When every node runs the new version: `keepone upgrade finalize`", machine)
 	}
 	if state := s.Cluster.State(); state.Spec.Host(machine) != nil && state.Rows(opennebula.Guards.Name)[string(machine)].Version == 0 {
 		say(fmt.Sprintf("watching for at least %s whether %s runs", hostWatch, machine))
@@ -123,7 +123,7 @@ func (s *Server) fenceHost(
 	for tried := false; ; {
 		token, well, err := s.requestHostFence(ctx, service, machine)
 		if well {
-			return op.Answer{}, err
+			return api.Answer{}, err
 		}
 		if err == nil {
 			answer, err := requests.Request{Server: s.Server, Token: token, Progress: requests.ProgressTo(say)}.Follow(ctx)
@@ -135,17 +135,17 @@ func (s *Server) fenceHost(
 			}
 			return answer, err
 		}
-		if api.IsRefused(err) {
+		if rpc.IsRefused(err) {
 			// another node's request may be open that this one does not know yet
 			if tried {
-				return op.Answer{}, err
+				return api.Answer{}, err
 			}
 			tried = true
 		} else {
 			say(fmt.Sprintf("%s is not fenced yet: %v", machine, err))
 		}
 		if clock.Pause(ctx, hostFenceAgain) != nil {
-			return op.Answer{}, fmt.Errorf("%s is not fenced: %w", machine, err)
+			return api.Answer{}, fmt.Errorf("%s is not fenced: %w", machine, err)
 		}
 	}
 }
@@ -168,11 +168,11 @@ func (s *Server) afterFailedFence(service core.ServiceName, machine core.NodeNam
 func (s *Server) machineOf(service core.ServiceName, host string) (core.NodeName, error) {
 	state := s.Cluster.State()
 	if g := state.Services[service].Grant; g == nil || g.Node != s.Node {
-		return "", api.Refuse("nothing was done, because %s is leaving %s: try again when it runs on another node", service, s.Node)
+		return "", rpc.Refuse("nothing was done, because %s is leaving %s: try again when it runs on another node", service, s.Node)
 	}
 	machine, known := opennebula.MachineOf(&state, host)
 	if !known {
-		return "", api.Refuse("keepone does not know the host %q: set host_name of its [[node]] in the cluster document, or add a [[host]]", core.Truncate(host, access.MaxHostName))
+		return "", rpc.Refuse("keepone does not know the host %q: set host_name of its [[node]] in the cluster document, or add a [[host]]", core.Truncate(host, access.MaxHostName))
 	}
 	return machine, nil
 }
@@ -186,7 +186,7 @@ func (s *Server) requestHostFence(ctx context.Context, service core.ServiceName,
 			defer close(f.ended)
 			f.err = s.checkLost(daemon, service, machine)
 			if f.err != nil {
-				f.well = api.CodeOf(f.err) != api.CodeNoQuorum
+				f.well = rpc.CodeOf(f.err) != rpc.CodeNoQuorum
 			} else {
 				f.err = s.Commit(daemon, core.AddRequest{
 					RequestKind: core.RequestHostFence, Service: service, Node: machine, Token: f.token, By: "front-end " + string(service),

@@ -10,12 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -117,10 +117,10 @@ func TestHostsThatWereNeverFenced(t *testing.T) {
 
 // TestListNeedsTheViewOfALeader: any other view may miss that a fenced node runs again (I3).
 func TestListNeedsTheViewOfALeader(t *testing.T) {
-	for name, change := range map[string]func(*op.Facts){
-		"no quorum":    func(f *op.Facts) { f.Quorum = false },
-		"a follower's": func(f *op.Facts) { f.FromFollower = true },
-		"a new leader": func(f *op.Facts) { f.View.Settled = false },
+	for name, change := range map[string]func(*api.Facts){
+		"no quorum":    func(f *api.Facts) { f.Quorum = false },
+		"a follower's": func(f *api.Facts) { f.FromFollower = true },
+		"a new leader": func(f *api.Facts) { f.View.Settled = false },
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, _ := newCloud(t, "")
@@ -135,7 +135,7 @@ func TestListNeedsTheViewOfALeader(t *testing.T) {
 
 // TestWhenAFenceIsRequestedAgain: a caller follows the last request while its result is pending or recent.
 func TestWhenAFenceIsRequestedAgain(t *testing.T) {
-	refused := api.Refuse("maintenance mode")
+	refused := rpc.Refuse("maintenance mode")
 	const later = stateLag + time.Second
 	for name, c := range map[string]struct {
 		stored core.Request
@@ -149,7 +149,7 @@ func TestWhenAFenceIsRequestedAgain(t *testing.T) {
 		"it has just been refused":     {err: refused, age: time.Second},
 		"it was refused earlier":       {err: refused, age: later, again: true},
 		"another node's is open":       {stored: core.Request{Token: "theirs", State: core.RequestOpen}, err: refused, again: true},
-		"there was no leader":          {err: api.ErrNoLeader, again: true},
+		"there was no leader":          {err: rpc.ErrNoLeader, again: true},
 		"State lags behind its commit": {age: time.Second},
 		"State has never shown it":     {age: later, again: true},
 	} {
@@ -201,7 +201,7 @@ func TestFailedRequestForAFence(t *testing.T) {
 	}{
 		"the host runs":      {login: 0, takes: 300 * time.Millisecond, says: "because it runs"},
 		"the leader refuses": {login: accesstest.SshFailed, commit: accesstest.ErrBroken, takes: loginTimeout + hostFenceAgain, says: accesstest.ErrBroken.Error()},
-		"there is no leader": {login: accesstest.SshFailed, commit: api.ErrNoLeader, takes: patience, says: "n1 is not fenced: ", waits: true},
+		"there is no leader": {login: accesstest.SshFailed, commit: rpc.ErrNoLeader, takes: patience, says: "n1 is not fenced: ", waits: true},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, _ := newCloud(t, "")

@@ -3,13 +3,13 @@
 package hostfence
 
 import (
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -23,7 +23,7 @@ type Server struct {
 
 // Handle adds the requests about guards and fence devices to the server of requests.
 func (s *Server) Handle() {
-	requests.Handle(s.Server, opennebula.MethodHostGuard, api.AccessChange, s.hostGuard)
+	requests.Handle(s.Server, opennebula.MethodHostGuard, rpc.AccessChange, s.hostGuard)
 	requests.HandleWork(s.Server, workReachesDevice, s.reachesDeviceHere)
 	requests.HandleWork(s.Server, workHostView, s.hostViewHere)
 }
@@ -37,5 +37,5 @@ func (s *Server) Register(d *feature.Daemon) {
 		handler: func(name core.ServiceName) hostsocket.Handler { return hostRequests{s, name} },
 	}
 	d.WhenCurrent(s.forgetGuards, sockets.run)
-	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnUnconnected.Set(&own.Extra, sockets.unconnected.list()) })
+	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnUnconnected.Set(&own.Extra, sockets.unconnected.list()) })
 }

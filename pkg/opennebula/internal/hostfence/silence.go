@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -79,7 +79,7 @@ func (s *Server) checkNetwork(ctx context.Context, service core.ServiceName, mac
 			return nil
 		}
 		if clock.Since(ctx, began) >= doubtTimeout || clock.Pause(ctx, hostFenceAgain) != nil {
-			return api.Refuse("%s is not fenced, because the front-end may have lost its network on %s: %s", machine, s.Node, lost)
+			return rpc.Refuse("%s is not fenced, because the front-end may have lost its network on %s: %s", machine, s.Node, lost)
 		}
 	}
 }
@@ -134,14 +134,14 @@ func (s *Server) checkUnmonitored(ctx context.Context, service core.ServiceName,
 			doubt, watch = err.Error(), hostWatch
 		}
 		switch {
-		case doubt != "" && (api.IsRefused(err) || clock.Since(ctx, began) >= doubtTimeout):
-			return api.Refuse("%s is not fenced: %s", machine, doubt)
+		case doubt != "" && (rpc.IsRefused(err) || clock.Since(ctx, began) >= doubtTimeout):
+			return rpc.Refuse("%s is not fenced: %s", machine, doubt)
 		case doubt != "":
 			watched = time.Time{}
 		case watched.IsZero():
 			first, watched = heard, clock.Now(ctx)
 		case heard.After(first):
-			return api.Refuse("%s is not fenced, because it runs: OpenNebula receives its monitoring data. OpenNebula corrects the state of the host within 10 minutes. "+
+			return rpc.Refuse("%s is not fenced, because it runs: OpenNebula receives its monitoring data. OpenNebula corrects the state of the host within 10 minutes. "+
 				"If it does not, `onehost show` shows the error", machine)
 		case clock.Since(ctx, watched) >= watch && clock.Since(ctx, heard) >= min(hostSilence, f.Settle):
 			return nil

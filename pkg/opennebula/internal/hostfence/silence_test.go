@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
@@ -50,7 +50,7 @@ func TestHostsStayOn(t *testing.T) {
 				cloud.Add(4, 16)
 				c.change(cluster, cloud)
 				_, err := s.FenceHost(t.Context(), "one", "kvm1", requeststest.Silently)
-				if c.says == "" && err != nil || c.says != "" && (!api.IsRefused(err) || !strings.Contains(err.Error(), c.says)) {
+				if c.says == "" && err != nil || c.says != "" && (!rpc.IsRefused(err) || !strings.Contains(err.Error(), c.says)) {
 					t.Errorf("%v", err)
 				}
 				if n := len(cluster.State().Requests); (n > 0) != (c.says == "") {
@@ -66,7 +66,7 @@ func TestNodesStayOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, _ := newCloud(t, "")
 		cluster.SetLost("the gateway 10.0.0.254 does not answer on br0")
-		if _, err := s.FenceHost(t.Context(), "one", "n1", requeststest.Silently); !api.IsRefused(err) || !strings.Contains(err.Error(), "may have lost its network on n2") {
+		if _, err := s.FenceHost(t.Context(), "one", "n1", requeststest.Silently); !rpc.IsRefused(err) || !strings.Contains(err.Error(), "may have lost its network on n2") {
 			t.Errorf("%v", err)
 		}
 		cluster.SetLost("")

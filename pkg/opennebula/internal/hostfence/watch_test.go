@@ -8,13 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // newLostHost returns a front-end that has lost kvm1, a standalone host without a guard.
@@ -127,7 +127,7 @@ func TestCheckOfANode(t *testing.T) {
 			if !c.quorum {
 				cluster.Change(func(state *core.State) { accesstest.Fenced(state, c.node, state.Now) })
 			}
-			accesstest.ChangeFacts(s.Daemon, func(f *op.Facts) { f.Quorum = c.quorum })
+			accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.Quorum = c.quorum })
 			var logins atomic.Int64
 			accesstest.RespondToLogins(s.Daemon, string(c.node), func() int {
 				logins.Add(1)
@@ -147,7 +147,7 @@ func TestWaitForTheNetworkEnds(t *testing.T) {
 			s, cluster, _ := newCloud(t, "")
 			cluster.SetLost("no carrier")
 			began := time.Now()
-			if err := s.checkNetwork(accesstest.Within(t, patience), "one", "n1"); !api.IsRefused(err) || time.Since(began) != want {
+			if err := s.checkNetwork(accesstest.Within(t, patience), "one", "n1"); !rpc.IsRefused(err) || time.Since(began) != want {
 				t.Errorf("%v after %s, want %s", err, time.Since(began), want)
 			}
 		})

@@ -17,13 +17,13 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -59,7 +59,7 @@ type Outcome struct {
 // Input is all that the protection of a front-end's VMs depends on.
 type Input struct {
 	Service   core.ServiceName
-	Snapshot  op.Snapshot // with the facts of a settled leader
+	Snapshot  api.Snapshot // with the facts of a settled leader
 	Features  []diagnosis.Feature
 	Ceph      ceph.Survey
 	Forecast  Forecast

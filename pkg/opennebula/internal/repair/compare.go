@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -145,7 +145,7 @@ func (r *repair) askPlace(ctx context.Context, f reconcile.Facts, p reconcile.Pl
 func (r *repair) checkNames() error {
 	for _, name := range r.checked {
 		if !slices.ContainsFunc(r.compared.Places, func(p reconcile.Place) bool { return p.Name == name }) && len(r.compared.Places) > 0 {
-			return api.Refuse("%q is neither a host of OpenNebula nor in the cluster document: use the name that the finding shows", core.Truncate(name, access.MaxHostName))
+			return rpc.Refuse("%q is neither a host of OpenNebula nor in the cluster document: use the name that the finding shows", core.Truncate(name, access.MaxHostName))
 		}
 	}
 	return nil

@@ -12,14 +12,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -52,7 +52,7 @@ func (h *hypervisors) listVMs(s *Server) {
 		defer h.mu.Unlock()
 		answer := requests.HolderAnswer{Ended: true, Result: accesstest.Must(json.Marshal(access.RunningVMs{VMs: h.runs[node]}))}
 		if h.fails == node {
-			answer.Error = &api.Error{Code: api.CodeInternal, Message: "libvirt has not answered for 10s"}
+			answer.Error = &rpc.Error{Code: rpc.CodeInternal, Message: "libvirt has not answered for 10s"}
 		}
 		*resp.(*requests.HolderAnswer) = answer
 		return nil
@@ -122,7 +122,7 @@ func TestRolledBackUnasked(t *testing.T) {
 		if text := strings.Join(summary(found), "; "); err != nil || !strings.Contains(text, "keepone opennebula reconcile one --checked n2: operator") {
 			t.Fatalf("found %q, %v", text, err)
 		}
-		if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one", Checked: []string{"n9"}}, requeststest.Ignore); !api.IsRefused(err) {
+		if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one", Checked: []string{"n9"}}, requeststest.Ignore); !rpc.IsRefused(err) {
 			t.Errorf("an unknown host: %v", err)
 		}
 		if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one", Checked: []string{"n2"}}, requeststest.Ignore); err != nil || cluster.State().Services["one"].TurnedBack.Pending() {
@@ -287,7 +287,7 @@ func TestDeletedVMIsNotStartedAfterARollback(t *testing.T) {
 func TestTimesOfOpenNebulaAreComparedWithTheClockOfItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, _, _ := rolledBackCloud(t)
-		accesstest.ChangeFacts(s.Daemon, func(f *op.Facts) { f.At = f.At.Add(-50 * time.Hour) })
+		accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.At = f.At.Add(-50 * time.Hour) })
 		r := accesstest.Must(s.newRepair("one", "", nil))
 		accesstest.Must(r.inspect(t.Context()))
 		if skew := time.Since(r.facts.Wall); skew > time.Minute {

@@ -8,8 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -19,7 +20,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -160,10 +160,10 @@ func (r *repair) executor() cloud.Executor {
 }
 
 // leaderFacts returns what a leader with a quorum sees. Only a leader knows which hosts are silent (I3).
-func (r *repair) leaderFacts(ctx context.Context) (op.Facts, error) {
+func (r *repair) leaderFacts(ctx context.Context) (api.Facts, error) {
 	facts := r.server.Facts(ctx)
 	if facts.FromFollower || !facts.Quorum {
-		return facts, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off"}
+		return facts, &rpc.Error{Code: rpc.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off"}
 	}
 	return facts, nil
 }
@@ -215,7 +215,7 @@ func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
 		recorded := r.record(ctx, todo)
 		for _, f := range todo {
 			if !r.isHere() {
-				return opennebula.Reconciled{Findings: done}, api.Refuse("%s has just moved away from %s: repeat the command", r.service, r.server.Node)
+				return opennebula.Reconciled{Findings: done}, rpc.Refuse("%s has just moved away from %s: repeat the command", r.service, r.server.Node)
 			}
 			tried[f.Command] = true
 			r.say(f.Command)

@@ -8,7 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -16,7 +17,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 	onecloud "github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -75,8 +75,8 @@ func TestIncompleteReadingHasNoFindings(t *testing.T) {
 func TestRepairNeedsTheViewOfALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, _ := newCloud(t, "")
-		accesstest.ChangeFacts(s.Daemon, func(f *op.Facts) { f.FromFollower = true })
-		if _, err := applyRepairs(t.Context(), s); api.CodeOf(err) != api.CodeNoQuorum {
+		accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.FromFollower = true })
+		if _, err := applyRepairs(t.Context(), s); rpc.CodeOf(err) != rpc.CodeNoQuorum {
 			t.Errorf("with a follower's view: %v", err)
 		}
 	})
@@ -88,7 +88,7 @@ func TestRepairNeedsTheViewOfALeader(t *testing.T) {
 			return true, nil
 		}
 		_, err := applyRepairs(t.Context(), s)
-		if orders := cloud.Taken(); api.CodeOf(err) != api.CodeNoQuorum || orders != nil {
+		if orders := cloud.Taken(); rpc.CodeOf(err) != rpc.CodeNoQuorum || orders != nil {
 			t.Errorf("the quorum is lost while the BMC is read: did %q, %v", orders, err)
 		}
 	})

@@ -10,13 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 	onecloud "github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -185,7 +185,7 @@ func TestReconcileLogin(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		ask := func() string {
 			_, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one"}, requeststest.Ignore)
-			if !api.IsRefused(err) {
+			if !rpc.IsRefused(err) {
 				t.Errorf("%v", err)
 			}
 			return err.Error()
@@ -219,12 +219,12 @@ func TestReconcileRefusals(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		cloud.Add(1, 16)
 		for service, want := range map[core.ServiceName]string{"other": "has not found OpenNebula", "third": "no service"} {
-			if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: service, Apply: true}, requeststest.Ignore); !api.IsRefused(err) || !strings.Contains(err.Error(), want) {
+			if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: service, Apply: true}, requeststest.Ignore); !rpc.IsRefused(err) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", service, err)
 			}
 		}
-		s.Facts = func(ctx context.Context) op.Facts { f := cluster.Facts(ctx); f.Quorum = false; return f }
-		if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one", Apply: true}, requeststest.Ignore); api.CodeOf(err) != api.CodeNoQuorum {
+		s.Facts = func(ctx context.Context) api.Facts { f := cluster.Facts(ctx); f.Quorum = false; return f }
+		if _, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one", Apply: true}, requeststest.Ignore); rpc.CodeOf(err) != rpc.CodeNoQuorum {
 			t.Errorf("without a quorum: %v", err)
 		}
 		if got := cloud.Taken(); got != nil {

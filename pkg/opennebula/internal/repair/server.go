@@ -2,7 +2,7 @@
 package repair
 
 import (
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/hostfence"
@@ -19,6 +19,6 @@ type Server struct {
 
 // Handle adds `keepone opennebula reconcile` to the server of requests.
 func (s *Server) Handle() {
-	requests.Handle(s.Server, opennebula.MethodReconcile, api.AccessChange, s.reconcile)
+	requests.Handle(s.Server, opennebula.MethodReconcile, rpc.AccessChange, s.reconcile)
 	requests.HandleWork(s.Server, workReconcile, s.reconcileHere)
 }

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Machines is what the cluster knows about nodes and hosts.
@@ -25,7 +25,7 @@ type Machines struct {
 }
 
 // Check compares the front-end with what a fence of its hosts and a fast start need.
-func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]op.Check, error) {
+func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]api.Check, error) {
 	hooks, err := f.API.Hooks(ctx)
 	if err != nil {
 		return nil, err
@@ -38,9 +38,9 @@ func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]op.Check, error) {
 	if err != nil {
 		return nil, err
 	}
-	var checks []op.Check
+	var checks []api.Check
 	if m.Level < core.LevelOf(core.AddRequest{RequestKind: core.RequestHostFence}) {
-		checks = append(checks, op.Check{What: "level", Text: "the cluster can't fence hosts for OpenNebula yet. " +
+		checks = append(checks, api.Check{What: "level", Text: "the cluster can't fence hosts for OpenNebula yet. " +
 			"Run `keepone upgrade finalize` when every node has this version of keepone"})
 	}
 	checks = append(checks, f.checkProgram(have), f.checkScript(have), f.checkHook(hooks), f.checkSocket(ctx, have))
@@ -51,8 +51,8 @@ func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]op.Check, error) {
 // again is the command that repairs the setup.
 func (f *FrontEnd) again() string { return fmt.Sprintf("`keepone opennebula setup %s`", f.Service) }
 
-func (f *FrontEnd) checkProgram(have files) op.Check {
-	check := op.Check{What: "program"}
+func (f *FrontEnd) checkProgram(have files) api.Check {
+	check := api.Check{What: "program"}
 	switch {
 	case have.program.Kind != oned.KindFile:
 		check.Text = program + " is missing. Run " + f.again()
@@ -66,8 +66,8 @@ func (f *FrontEnd) checkProgram(have files) op.Check {
 	return check
 }
 
-func (f *FrontEnd) checkScript(have files) op.Check {
-	check := op.Check{What: "script"}
+func (f *FrontEnd) checkScript(have files) api.Check {
+	check := api.Check{What: "script"}
 	switch {
 	case have.hookScript.Kind != oned.KindFile:
 		check.Text = ErrNoOpenNebula.Error()
@@ -81,8 +81,8 @@ func (f *FrontEnd) checkScript(have files) op.Check {
 	return check
 }
 
-func (f *FrontEnd) checkHook(hooks []oned.Hook) op.Check {
-	check := op.Check{What: "hook"}
+func (f *FrontEnd) checkHook(hooks []oned.Hook) api.Check {
+	check := api.Check{What: "hook"}
 	hooks = slices.DeleteFunc(slices.Clone(hooks), func(h oned.Hook) bool { return !runsHostError(h) })
 	if len(hooks) == 0 {
 		check.Text = "no OpenNebula hook runs ft/host_error.rb for a host in state ERROR. Run " + f.again()
@@ -108,8 +108,8 @@ func (f *FrontEnd) checkHook(hooks []oned.Hook) op.Check {
 const askTimeout = 10 * time.Second
 
 // checkSocket checks that the container's program can reach keepone when it runs as OpenNebula's user.
-func (f *FrontEnd) checkSocket(ctx context.Context, have files) op.Check {
-	check := op.Check{What: "socket"}
+func (f *FrontEnd) checkSocket(ctx context.Context, have files) api.Check {
+	check := api.Check{What: "socket"}
 	switch {
 	case have.socket.Kind != oned.KindSocket:
 		check.Text = fmt.Sprintf("the container has no %s, because it was started by an older version of keepone. "+
@@ -136,14 +136,14 @@ func (f *FrontEnd) checkSocket(ctx context.Context, have files) op.Check {
 }
 
 // checkHosts checks that keepone knows each host of OpenNebula, and can power it off.
-func checkHosts(hosts []oned.Host, m Machines) []op.Check {
+func checkHosts(hosts []oned.Host, m Machines) []api.Check {
 	if len(hosts) == 0 {
-		return []op.Check{{What: "hosts", OK: true, Text: "OpenNebula has no hosts yet, or does not show them to this user"}}
+		return []api.Check{{What: "hosts", OK: true, Text: "OpenNebula has no hosts yet, or does not show them to this user"}}
 	}
-	var checks []op.Check
+	var checks []api.Check
 	known := map[core.NodeName]string{} // the host's name in OpenNebula
 	for _, host := range hosts {
-		check := op.Check{What: "host " + host.Name}
+		check := api.Check{What: "host " + host.Name}
 		name, ok := m.Spec.MachineOf(host.Name)
 		switch first, twice := known[name]; {
 		case !ok:
@@ -161,7 +161,7 @@ func checkHosts(hosts []oned.Host, m Machines) []op.Check {
 	}
 	for _, host := range m.Spec.Hosts {
 		if known[host.Name] == "" {
-			checks = append(checks, op.Check{What: "host " + string(host.Name), Text: fmt.Sprintf(
+			checks = append(checks, api.Check{What: "host " + string(host.Name), Text: fmt.Sprintf(
 				"the cluster document contains [[host]] %s, but OpenNebula has no host with this name. Set its host_name to the name in `onehost list`", host.Name)})
 		}
 	}

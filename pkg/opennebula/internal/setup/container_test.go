@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // memoryCloud is a front-end whose container keeps its files in memory. Unlike fake, it starts no processes and works
@@ -120,13 +120,13 @@ func (m *memoryCloud) addHook(name, command string) {
 }
 
 // checkOf returns the check with a name, or the zero value.
-func checkOf(checks []op.Check, what string) op.Check {
+func checkOf(checks []api.Check, what string) api.Check {
 	for _, check := range checks {
 		if check.What == what {
 			return check
 		}
 	}
-	return op.Check{}
+	return api.Check{}
 }
 
 // checkedPools is a Ceph whose check of pools has a fixed result.

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -32,10 +32,10 @@ const (
 
 // usableHosts is the result of checkUsable.
 type usableHosts struct {
-	Checks    []op.Check
+	Checks    []api.Check
 	Unchecked []string // hosts that are not monitored, and need not be yet
 	// StorageFence contains additional lines for `keepone doctor`.
-	StorageFence []op.Check `json:",omitempty"`
+	StorageFence []api.Check `json:",omitempty"`
 }
 
 // checkUsable returns a check of the monitoring and a check of the login for each host of a front-end on this node.
@@ -62,8 +62,8 @@ func (s *Server) checkUsable(ctx context.Context, service core.ServiceName) (usa
 	return result, nil
 }
 
-func checkMonitoring(host hostMonitoring, hasLasted bool) op.Check {
-	check := op.Check{What: "monitoring " + host.Name, OK: true}
+func checkMonitoring(host hostMonitoring, hasLasted bool) api.Check {
+	check := api.Check{What: "monitoring " + host.Name, OK: true}
 	switch {
 	case host.fault == "":
 		check.Text = "OpenNebula monitors it"
@@ -79,7 +79,7 @@ func checkMonitoring(host hostMonitoring, hasLasted bool) op.Check {
 }
 
 // checkLogins lists the VMs of each host from the front-end, as the restart does before it chooses that host.
-func (s *Server) checkLogins(ctx context.Context, service core.ServiceName, hosts []hostMonitoring) ([]op.Check, error) {
+func (s *Server) checkLogins(ctx context.Context, service core.ServiceName, hosts []hostMonitoring) ([]api.Check, error) {
 	client, err := s.Client(service)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (s *Server) checkLogins(ctx context.Context, service core.ServiceName, host
 		usesLibvirt := slices.ContainsFunc(offers, func(o oned.Offer) bool { return o.ID == host.ID && o.HasLibvirt() })
 		return !usesLibvirt || (host.exempt != "" && host.fault != "")
 	})
-	checks := make([]op.Check, len(due))
+	checks := make([]api.Check, len(due))
 	for first := 0; first < len(due); first += loginsAtOnce {
 		var logins clock.Group
 		for i := first; i < min(first+loginsAtOnce, len(due)); i++ {
@@ -103,8 +103,8 @@ func (s *Server) checkLogins(ctx context.Context, service core.ServiceName, host
 	return checks, nil
 }
 
-func (s *Server) checkLogin(ctx context.Context, service core.ServiceName, host hostMonitoring) op.Check {
-	check := op.Check{What: "login " + host.Name}
+func (s *Server) checkLogin(ctx context.Context, service core.ServiceName, host hostMonitoring) api.Check {
+	check := api.Check{What: "login " + host.Name}
 	if ctx.Err() != nil {
 		check.Text = "not tested, because the logins to other hosts took too long. Repair those first"
 		return check
@@ -123,7 +123,7 @@ func (s *Server) checkLogin(ctx context.Context, service core.ServiceName, host 
 }
 
 func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) (usableHosts, error) {
-	var ofFence []op.Check
+	var ofFence []api.Check
 	join := clock.Go(ctx, func(ctx context.Context) { ofFence, _ = s.checkStorageFence(ctx, service) })
 	result, err := s.checkUsable(ctx, service)
 	join()
@@ -133,11 +133,11 @@ func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.Ser
 
 // doctor returns the lines of `keepone doctor` about the hosts of each front-end that runs and has been set up, and
 // about the bridges of all front-ends.
-func (s *Server) doctor(ctx context.Context) []op.Check {
+func (s *Server) doctor(ctx context.Context) []api.Check {
 	ctx, cancel := clock.WithTimeout(ctx, usableTimeout+2*time.Second)
 	defer cancel()
 	state, holders := s.Cluster.State(), s.RunningFrontEnds()
-	var all, ofBridges []op.Check
+	var all, ofBridges []api.Check
 	join := clock.Go(ctx, func(ctx context.Context) { ofBridges = s.doctorBridges(ctx) })
 	for _, service := range state.ServiceNames() {
 		_, isSetUp := opennebula.Setups.Get(&state, string(service))
@@ -153,15 +153,15 @@ func (s *Server) doctor(ctx context.Context) []op.Check {
 }
 
 // summarizeUsable returns the checks that have failed, or one line if none has. A cloud may have hundreds of hosts.
-func summarizeUsable(service core.ServiceName, result usableHosts, err error) []op.Check {
+func summarizeUsable(service core.ServiceName, result usableHosts, err error) []api.Check {
 	what := "hosts of " + string(service)
 	if err != nil {
-		return []op.Check{{What: what, Text: fmt.Sprintf("they can't be checked: %v. `keepone opennebula setup %s --check` tries again", err, service)}}
+		return []api.Check{{What: what, Text: fmt.Sprintf("they can't be checked: %v. `keepone opennebula setup %s --check` tries again", err, service)}}
 	}
-	var failed []op.Check
+	var failed []api.Check
 	for _, check := range result.Checks {
 		if !check.OK {
-			failed = append(failed, op.Check{What: what, Text: check.Text})
+			failed = append(failed, api.Check{What: what, Text: check.Text})
 		}
 	}
 	if len(failed) > 0 || len(result.Checks) == 0 {
@@ -171,5 +171,5 @@ func summarizeUsable(service core.ServiceName, result usableHosts, err error) []
 	if len(result.Unchecked) > 0 {
 		text += ". Not checked, because they are out of use or starting: " + terminal.Names(result.Unchecked, "and")
 	}
-	return []op.Check{{What: what, OK: true, Text: text}}
+	return []api.Check{{What: what, OK: true, Text: text}}
 }

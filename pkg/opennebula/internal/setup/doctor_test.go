@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestChecksOfOneHost: a host that is out of use fails no check, and the text does not claim that it works.
@@ -75,11 +75,11 @@ func TestDoctorReportsOnlyFrontEndsInUse(t *testing.T) {
 	const works = "OpenNebula monitors each host that is in use, and the front-end can log in there"
 	for name, c := range map[string]struct {
 		change func(*monitored)
-		want   []op.Check
+		want   []api.Check
 	}{
 		"all hosts work": {func(m *monitored) {
 			m.cloud.Hosts = m.cloud.Hosts[1:]
-		}, []op.Check{{What: "hosts of one", OK: true, Text: works}}},
+		}, []api.Check{{What: "hosts of one", OK: true, Text: works}}},
 		"before its setup": {change: func(m *monitored) { m.cluster.Has.Tables = nil }},
 		"stopped":          {change: func(m *monitored) { m.cluster.StopService() }},
 		"without hosts": {change: func(m *monitored) { // nothing else is needed then

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // systemdDir exists if systemd is the container's init.
@@ -99,28 +99,28 @@ func (f *FrontEnd) exec(ctx context.Context, argv []string) (int, string, error)
 
 // checkStart checks the files of the fast start, and the drivers. These files may be missing from a valid setup by another
 // version of keepone.
-func (f *FrontEnd) checkStart(ctx context.Context, program oned.File) ([]op.Check, error) {
+func (f *FrontEnd) checkStart(ctx context.Context, program oned.File) ([]api.Check, error) {
 	have, err := f.readStartFiles(ctx)
 	if err != nil {
 		return nil, err
 	}
-	check := op.Check{What: "start", OK: true}
+	check := api.Check{What: "start", OK: true}
 	switch otherVersion := program.Kind == oned.KindFile && program.Sum != oned.Sum(f.Program); {
 	case !have.systemd:
 		check.Text = "the container has no systemd, so keepone leaves the start of OpenNebula as it is"
 	case len(have.different) == 0:
 		check.Text = "systemd starts oned first, and its drivers load at the same time"
-		return []op.Check{check, f.checkDrivers(ctx)}, nil
+		return []api.Check{check, f.checkDrivers(ctx)}, nil
 	case otherVersion:
 		check.Text = "the fast start of this version of keepone is not installed. To install it, run " + f.again()
 	default:
 		check.OK, check.Text = false, have.different[0].Path+" is missing or changed, so OpenNebula may start slowly. Run "+f.again()
 	}
-	return []op.Check{check}, nil
+	return []api.Check{check}, nil
 }
 
-func (f *FrontEnd) checkDrivers(ctx context.Context) op.Check {
-	check := op.Check{What: "drivers"}
+func (f *FrontEnd) checkDrivers(ctx context.Context) api.Check {
+	check := api.Check{What: "drivers"}
 	switch failed, err := FailedDrivers(ctx, f.exec); {
 	case err != nil:
 		check.Text = fmt.Sprintf("`%s drivers` does not run in the container: %v", program, err)

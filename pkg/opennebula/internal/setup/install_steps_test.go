@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -298,7 +298,7 @@ func TestOneSetupAtATime(t *testing.T) {
 			first <- err
 		}()
 		synctest.Wait()
-		if _, err := m.setUp(t, opennebula.SetupRequest{Remove: true}); !api.IsRefused(err) {
+		if _, err := m.setUp(t, opennebula.SetupRequest{Remove: true}); !rpc.IsRefused(err) {
 			t.Errorf("the second one: %v", err)
 		}
 		if err := <-first; err != nil {

@@ -17,10 +17,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // Programs in place of keepone-host.
@@ -347,7 +347,7 @@ func TestCheck(t *testing.T) {
 }
 
 // golden compares with a file. GOLDEN=write writes it.
-func golden(t *testing.T, name string, checks []op.Check) {
+func golden(t *testing.T, name string, checks []api.Check) {
 	t.Helper()
 	var text strings.Builder
 	for _, c := range checks {

@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // monitored is a front-end that has been set up. Its host n1 is lost, and n2 and n3 work.
@@ -75,7 +75,7 @@ func (m *monitored) faultEvents() string {
 	return strings.Join(kinds, " ")
 }
 
-func failedChecks(checks []op.Check) []string {
+func failedChecks(checks []api.Check) []string {
 	var failed []string
 	for _, check := range checks {
 		if !check.OK {
@@ -102,7 +102,7 @@ func TestUnmonitoredHosts(t *testing.T) {
 			m.cloud.Hosts[2].Name = "kvm"
 			m.cluster.Change(func(s *core.State) { s.Spec.Hosts = []core.HostSpec{{Name: "kvm"}} })
 			_ = m.CommitChange(context.Background(), func(s *core.State) (core.Command, error) { return opennebula.Guards.Put(s, "kvm", opennebula.Guard{}) })
-			m.Facts = func(ctx context.Context) op.Facts {
+			m.Facts = func(ctx context.Context) api.Facts {
 				facts := m.cluster.Facts(ctx)
 				facts.View.Hosts = map[core.NodeName]core.HostView{"kvm": {Live: live}}
 				return facts

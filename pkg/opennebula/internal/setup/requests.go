@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -46,7 +46,7 @@ func (s *Server) checkFrontEnd(ctx context.Context, c requests.Caller, ask openn
 
 func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebula.SetupRequest, _ func(string)) (opennebula.SetupDone, error) {
 	if !s.awaitTurn(ctx) {
-		return opennebula.SetupDone{}, api.Refuse("%s is already setting up a front-end: repeat the command when that has finished", s.Node)
+		return opennebula.SetupDone{}, rpc.Refuse("%s is already setting up a front-end: repeat the command when that has finished", s.Node)
 	}
 	defer s.settingUp.Unlock()
 	ctx, cancel := clock.WithTimeout(ctx, frontEndTimeout)
@@ -139,7 +139,7 @@ func (s *Server) checkFrontEndHere(ctx context.Context, _ string, ask opennebula
 // openFrontEnd returns the OpenNebula that runs in a service on this node.
 func (s *Server) openFrontEnd(service core.ServiceName) (*FrontEnd, error) {
 	if holder, err := s.HolderOf(service); err != nil || holder != s.Node {
-		return nil, errors.Join(api.Refuse("%s has just moved away from %s: repeat the command", service, s.Node), err)
+		return nil, errors.Join(rpc.Refuse("%s has just moved away from %s: repeat the command", service, s.Node), err)
 	}
 	client, err := s.Client(service)
 	if err != nil {
@@ -176,7 +176,7 @@ func withAdvice(service core.ServiceName, err error, did []string) error {
 	case len(did) > 0:
 		return fmt.Errorf("%w. Done before that: %s Repeat the command, which completes what is left", err, strings.Join(did, " "))
 	case errors.Is(err, ErrNoOpenNebula), errors.Is(err, oned.ErrLogin):
-		return api.Refuse("%v", err)
+		return rpc.Refuse("%v", err)
 	}
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -37,14 +37,14 @@ func TestFrontEndSetup(t *testing.T) {
 		probe   core.ProbeSpec
 		oned    string
 		want    string
-		code    api.Code
+		code    rpc.Code
 	}{
-		{"no probe", held("n1"), core.ProbeSpec{Kind: "tcp", Port: 1}, "", "has not found OpenNebula", api.CodeRefused},
-		{"held by no node", core.Service{}, probe, "", "keepone service start one", api.CodeRefused},
-		{"a lost holder", held("n2"), probe, "", "keepone fence n2", api.CodeRefused},
-		{"a wrong password", held("n1"), probe, noLogin, "keepone service shell one", api.CodeRefused},
-		{"a user without rights", held("n1"), probe, noRight, "oneuser addgroup USER oneadmin", api.CodeRefused},
-		{"no OpenNebula", held("n1"), probe, empty, "install OpenNebula", api.CodeRefused},
+		{"no probe", held("n1"), core.ProbeSpec{Kind: "tcp", Port: 1}, "", "has not found OpenNebula", rpc.CodeRefused},
+		{"held by no node", core.Service{}, probe, "", "keepone service start one", rpc.CodeRefused},
+		{"a lost holder", held("n2"), probe, "", "keepone fence n2", rpc.CodeRefused},
+		{"a wrong password", held("n1"), probe, noLogin, "keepone service shell one", rpc.CodeRefused},
+		{"a user without rights", held("n1"), probe, noRight, "oneuser addgroup USER oneadmin", rpc.CodeRefused},
+		{"no OpenNebula", held("n1"), probe, empty, "install OpenNebula", rpc.CodeRefused},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -71,7 +71,7 @@ func TestFrontEndSetup(t *testing.T) {
 				},
 			}
 			_, err := s.setUpFrontEnd(t.Context(), requests.Caller{Name: "root"}, opennebula.SetupRequest{Service: "one"}, func(any) error { return nil })
-			if err == nil || !strings.Contains(err.Error(), c.want) || api.CodeOf(err) != c.code || strings.Contains(err.Error(), "secret\"") {
+			if err == nil || !strings.Contains(err.Error(), c.want) || rpc.CodeOf(err) != c.code || strings.Contains(err.Error(), "secret\"") {
 				t.Errorf("%v; want %q", err, c.want)
 			}
 		})

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // poolsTimeout limits the check of the permissions on the datastores' pools.
@@ -139,12 +139,12 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	done.Checks = append(done.Checks, ofSettings...)
 	usable, err := s.checkUsable(ctx, f.Service)
 	if err != nil {
-		usable.Checks = []op.Check{{What: "hosts", Text: "their monitoring can't be checked: " + err.Error()}}
+		usable.Checks = []api.Check{{What: "hosts", Text: "their monitoring can't be checked: " + err.Error()}}
 	}
 	done.Checks = append(done.Checks, usable.Checks...)
 	state := s.Cluster.State()
 	setup, on := opennebula.Restarts(&state, f.Service)
-	check := op.Check{What: "restart", OK: true}
+	check := api.Check{What: "restart", OK: true}
 	switch guests := state.Spec.Service(f.Service).Guests.WithDefaults(); {
 	case guests.ByHook:
 		check.Text = `with restart_by = "hook", only OpenNebula's host hook restarts the VMs of a lost host`
@@ -168,7 +168,7 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	}
 	check, refused := s.checkPools(ctx, f, pools, setup)
 	ofFence, lacksPermission := s.checkStorageFence(ctx, f.Service)
-	done.Checks = slices.Concat(done.Checks, []op.Check{check}, ofFence)
+	done.Checks = slices.Concat(done.Checks, []api.Check{check}, ofFence)
 	if refused || lacksPermission {
 		done.Unreadable = pools
 	}
@@ -177,20 +177,20 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 
 // checkPools checks that keepone can find the locks of the VMs' disks. refused is true if keepone's Ceph user lacks a
 // permission.
-func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, setup opennebula.Setup) (check op.Check, refused bool) {
+func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, setup opennebula.Setup) (check api.Check, refused bool) {
 	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
 	const slow = ". The first write of a restarted VM then waits for 30 s"
 	var failure *fault.Failure
 	switch err := s.Locks.Check(ctx, pools); {
 	case err == nil:
-		return op.Check{What: "pools", OK: true, Text: "keepone can find the locks of lost VMs in " + strings.Join(pools, ", ")}, false
+		return api.Check{What: "pools", OK: true, Text: "keepone can find the locks of lost VMs in " + strings.Join(pools, ", ")}, false
 	case !errors.As(err, &failure) || failure.Code != fault.CodeNoCap:
 		// The datastores may be in another Ceph cluster, which is not an error in the setup.
-		return op.Check{What: "pools", OK: true, Text: "keepone can't check the pools of the datastores: " + err.Error() + slow}, false
+		return api.Check{What: "pools", OK: true, Text: "keepone can't check the pools of the datastores: " + err.Error() + slow}, false
 	case !slices.Equal(pools, setup.Pools):
-		return op.Check{What: "pools", Text: err.Error() + slow + ". Run " + f.again()}, true
+		return api.Check{What: "pools", Text: err.Error() + slow + ". Run " + f.again()}, true
 	default:
-		return op.Check{What: "pools", Text: err.Error() + slow + ". `keepone ceph setup` prints the command that adds the permission"}, true
+		return api.Check{What: "pools", Text: err.Error() + slow + ". `keepone ceph setup` prints the command that adds the permission"}, true
 	}
 }

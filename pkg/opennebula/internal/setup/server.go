@@ -7,11 +7,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
@@ -29,8 +29,8 @@ type Server struct {
 
 // Handle adds the setup and its checks to the server of requests.
 func (s *Server) Handle() {
-	requests.Handle(s.Server, opennebula.MethodSetup, api.AccessChange, s.setUpFrontEnd)
-	requests.Handle(s.Server, opennebula.MethodCheck, api.AccessRead, s.checkFrontEnd)
+	requests.Handle(s.Server, opennebula.MethodSetup, rpc.AccessChange, s.setUpFrontEnd)
+	requests.Handle(s.Server, opennebula.MethodCheck, rpc.AccessRead, s.checkFrontEnd)
 	requests.HandleWork(s.Server, workFrontEndSetup, s.setUpFrontEndHere)
 	requests.HandleWork(s.Server, workFrontEndCheck, s.checkFrontEndHere)
 	requests.HandleWork(s.Server, workCheckUsable, s.checkUsableHere)
@@ -50,7 +50,7 @@ func (s *Server) Register(d *feature.Daemon) {
 	keepPoolsReadable := func(ctx context.Context) { s.keepPoolsReadable(ctx, allowReading) }
 	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits, s.discoverFrontEnds, s.keepSetUp, keepPoolsReadable)
 	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctor}, readiness.Check{OfCluster: s.doctorPools})
-	d.Own = append(d.Own, func(own *op.Own) {
+	d.Own = append(d.Own, func(own *api.Own) {
 		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())
 		opennebula.OwnUnmonitored.Set(&own.Extra, s.monitoring.unmonitored())
 		opennebula.OwnFailedUnits.Set(&own.Extra, s.units.list())

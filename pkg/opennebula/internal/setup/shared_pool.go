@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -29,7 +29,7 @@ func (s *Server) cephPoolsHere(ctx context.Context, _ string, service core.Servi
 }
 
 // doctorPools returns a line of `keepone doctor` for each volume in Ceph, if the cluster has a front-end with a login.
-func (s *Server) doctorPools(ctx context.Context) []op.Check {
+func (s *Server) doctorPools(ctx context.Context) []api.Check {
 	ctx, cancel := clock.WithTimeout(ctx, usableTimeout)
 	defer cancel()
 	state := s.Cluster.State()
@@ -52,7 +52,7 @@ func (s *Server) doctorPools(ctx context.Context) []op.Check {
 		}
 		pools = append(pools, found...)
 	}
-	var checks []op.Check
+	var checks []api.Check
 	for _, spec := range state.Spec.Services {
 		if hasFrontEnd && spec.Volume.LUN == "" {
 			checks = append(checks, checkOwnPool(spec, pools, unchecked))
@@ -74,8 +74,8 @@ func (s *Server) datastorePools(ctx context.Context, state *core.State, service 
 }
 
 // checkOwnPool compares a volume's pool with those of the datastores. unchecked is why these may be incomplete.
-func checkOwnPool(spec core.ServiceSpec, pools []string, unchecked error) op.Check {
-	check := op.Check{What: "pool of " + string(spec.Name)}
+func checkOwnPool(spec core.ServiceSpec, pools []string, unchecked error) api.Check {
+	check := api.Check{What: "pool of " + string(spec.Name)}
 	switch {
 	case slices.Contains(pools, spec.Volume.Pool):
 		check.Text = fmt.Sprintf("a datastore of OpenNebula uses the pool %s too, so every hypervisor's key can read and change the volume, "+

@@ -6,11 +6,11 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/siteconfig"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -51,7 +51,7 @@ func (s *Server) fixSite(ctx context.Context, service core.ServiceName, did []st
 	return append(did, fixed...), err
 }
 
-func (s *Server) checkBridgeHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) ([]op.Check, error) {
+func (s *Server) checkBridgeHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) ([]api.Check, error) {
 	ctx, cancel := clock.WithTimeout(ctx, usableTimeout)
 	defer cancel()
 	site, err := s.site(service)
@@ -63,19 +63,19 @@ func (s *Server) checkBridgeHere(ctx context.Context, _ string, service core.Ser
 
 // doctorBridges returns a line of `keepone doctor` for each way in which OpenNebula could delete the bridge of a running
 // front-end. That does not depend on the setup, but keepone must be able to log in.
-func (s *Server) doctorBridges(ctx context.Context) []op.Check {
+func (s *Server) doctorBridges(ctx context.Context) []api.Check {
 	state, holders := s.Cluster.State(), s.RunningFrontEnds()
 	if state.Level < core.LevelHostSettings { // the holder may not know the work
 		return nil
 	}
-	var all []op.Check
+	var all []api.Check
 	for _, spec := range state.Spec.Services {
 		if _, err := access.LoginProbe(spec); err != nil || holders[spec.Name] == "" {
 			continue
 		}
-		checks, err := requests.Ask[[]op.Check](ctx, s.Server, requests.Caller{Name: "keepone doctor"}, holders[spec.Name], workCheckBridge, spec.Name, func(string) {})
+		checks, err := requests.Ask[[]api.Check](ctx, s.Server, requests.Caller{Name: "keepone doctor"}, holders[spec.Name], workCheckBridge, spec.Name, func(string) {})
 		if err != nil {
-			checks = []op.Check{{OK: true, Note: true, Text: fmt.Sprintf("not checked: %v", err)}}
+			checks = []api.Check{{OK: true, Note: true, Text: fmt.Sprintf("not checked: %v", err)}}
 		}
 		for _, check := range checks {
 			check.What = "bridge of " + string(spec.Name)

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -20,14 +20,14 @@ const (
 
 // checkStorageFence returns the lines about storage fences for `keepone doctor` and the setup. lacksPermission means that
 // keepone's Ceph user needs more caps.
-func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName) (checks []op.Check, lacksPermission bool) {
+func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName) (checks []api.Check, lacksPermission bool) {
 	state := s.Cluster.State()
 	setup, restarts := opennebula.Restarts(&state, service)
 	if !restarts || len(setup.Pools) == 0 || s.Fences.Ceph == nil {
 		return nil, false
 	}
-	line := func(ok bool, text string) []op.Check {
-		return []op.Check{{What: checkOfStorageFence, OK: ok, Text: text}}
+	line := func(ok bool, text string) []api.Check {
+		return []api.Check{{What: checkOfStorageFence, OK: ok, Text: text}}
 	}
 	if obstacle := opennebula.ServiceFenceObstacle(&state, service); obstacle.Exists() {
 		text := explainObstacle(vmsWouldWait, obstacle, service)
@@ -57,7 +57,7 @@ func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName
 }
 
 // hostObstacles returns a line for each machine whose own check has found an obstacle, and the machines whose check is due.
-func hostObstacles(state *core.State, service core.ServiceName) (checks []op.Check, unchecked []string) {
+func hostObstacles(state *core.State, service core.ServiceName) (checks []api.Check, unchecked []string) {
 	obstacles := opennebula.FenceObstacles(state, service)
 	for _, m := range state.Spec.Machines() {
 		obstacle := obstacles[m.Name]
@@ -71,7 +71,7 @@ func hostObstacles(state *core.State, service core.ServiceName) (checks []op.Che
 			unchecked = append(unchecked, string(m.Name))
 			continue
 		}
-		checks = append(checks, op.Check{
+		checks = append(checks, api.Check{
 			What: checkOfStorageFence, OK: obstacle.Kind == opennebula.FenceOtherCluster, // that is a choice, not a fault
 			Text: explainObstacle(fmt.Sprintf("%s could not be cut off from Ceph", m.Name), obstacle, service),
 		})

@@ -9,9 +9,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // API is the part of oned.Client that is used here.
@@ -83,7 +83,7 @@ func (s *Site) topics() []func(context.Context) []finding {
 }
 
 // Check returns the results of all checks. It changes nothing. It returns an error if oned or the container does not respond.
-func (s *Site) Check(ctx context.Context) ([]op.Check, error) {
+func (s *Site) Check(ctx context.Context) ([]api.Check, error) {
 	site, guard := s.guarded()
 	var all []finding
 	for _, topic := range site.topics() {
@@ -96,7 +96,7 @@ func (s *Site) Check(ctx context.Context) ([]op.Check, error) {
 }
 
 // CheckBridge returns only the problems with the service's bridge.
-func (s *Site) CheckBridge(ctx context.Context) ([]op.Check, error) {
+func (s *Site) CheckBridge(ctx context.Context) ([]api.Check, error) {
 	site, guard := s.guarded()
 	problems := slices.DeleteFunc(site.checkBridge(ctx), func(f finding) bool { return f.severity == isFine })
 	if guard.err != nil {
@@ -105,10 +105,10 @@ func (s *Site) CheckBridge(ctx context.Context) ([]op.Check, error) {
 	return s.checks(problems), nil
 }
 
-func (s *Site) checks(findings []finding) []op.Check {
-	var all []op.Check
+func (s *Site) checks(findings []finding) []api.Check {
+	var all []api.Check
 	for _, f := range findings {
-		check := op.Check{What: f.what, OK: f.severity != isBad, Note: f.severity == isNote, Text: f.text}
+		check := api.Check{What: f.what, OK: f.severity != isBad, Note: f.severity == isNote, Text: f.text}
 		if f.fix != nil {
 			check.Text += fmt.Sprintf(". `keepone opennebula setup %s` corrects that", s.Service.Name)
 		}

@@ -14,9 +14,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // getent resolves from the container's hosts file.
@@ -164,7 +164,7 @@ func (c *cloud) site() *Site {
 	}
 }
 
-func (c *cloud) check() []op.Check {
+func (c *cloud) check() []api.Check {
 	checks, err := c.site().Check(c.t.Context())
 	if err != nil {
 		c.t.Fatal(err)

@@ -8,8 +8,9 @@ import (
 	"maps"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
@@ -18,7 +19,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -36,7 +36,7 @@ const cephSurveyTimeout = 3 * time.Second
 type protectionServer struct {
 	*Server
 	monitor    *protection.Monitor
-	surveyCeph func(context.Context) (op.Ceph, error)
+	surveyCeph func(context.Context) (api.Ceph, error)
 	// lastSurvey is Ceph's newest response. It needs no lock, because the monitor takes one reading at a time.
 	lastSurvey ceph.Survey
 	inspectors map[core.ServiceName]*protection.Inspector // needs none either
@@ -46,20 +46,20 @@ type protectionServer struct {
 func (s *Server) Register(d *feature.Daemon) {
 	d.WhenCurrent(s.KeepRestarting, s.keepFilesCurrent)
 	p := s.newProtectionServer(d.Survey, s.IsPlanActive)
-	requests.Handle(s.Server, opennebula.MethodProtection, api.AccessRead, p.list)
+	requests.Handle(s.Server, opennebula.MethodProtection, rpc.AccessRead, p.list)
 	d.Peers.Handle(peerProtection, p.servePeer)
 	d.WhenCurrent(p.monitor.Run)
 	d.Refresh = append(d.Refresh, p.refresh)
-	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnProtection.Set(&own.Extra, p.monitor.Readings()) })
+	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnProtection.Set(&own.Extra, p.monitor.Readings()) })
 }
 
 // ReadProtection takes one reading of a front-end on this node, for a given state of Ceph.
-func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, found op.Ceph) (opennebula.ProtectionReport, error) {
-	surveyCeph := func(context.Context) (op.Ceph, error) { return found, nil }
+func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, found api.Ceph) (opennebula.ProtectionReport, error) {
+	surveyCeph := func(context.Context) (api.Ceph, error) { return found, nil }
 	return s.newProtectionServer(surveyCeph, s.IsPlanActive).monitor.Report(ctx, service)
 }
 
-func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
+func (s *Server) newProtectionServer(surveyCeph func(context.Context) (api.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
 	p := &protectionServer{Server: s, surveyCeph: surveyCeph, inspectors: map[core.ServiceName]*protection.Inspector{}}
 	p.monitor = protection.NewMonitor(protection.Config{Node: s.Node, Cluster: s.Cluster, Read: p.read, ListVMs: p.listVMs, HasPlan: hasPlan, Log: s.Log})
 	return p
@@ -69,7 +69,7 @@ func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, 
 const refreshTimeout = 5 * time.Second
 
 // refresh replaces the readings that the holders have reported by new ones.
-func (p *protectionServer) refresh(ctx context.Context, facts *op.Facts) {
+func (p *protectionServer) refresh(ctx context.Context, facts *api.Facts) {
 	ctx, cancel := clock.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	for service, holder := range p.RunningFrontEnds() {
@@ -113,7 +113,7 @@ func (p *protectionServer) list(ctx context.Context, _ requests.Caller, request 
 		all = append(all, found)
 	}
 	if len(all) == 0 {
-		return nil, api.Refuse("keepone has not found OpenNebula. %s", opennebula.NoProbeAdvice)
+		return nil, rpc.Refuse("keepone has not found OpenNebula. %s", opennebula.NoProbeAdvice)
 	}
 	return all, nil
 }
@@ -134,10 +134,10 @@ func (p *protectionServer) requestFromHolder(ctx context.Context, request openne
 func (p *protectionServer) servePeer(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
 	var request opennebula.ProtectionRequest
 	if err := format1.Unmarshal(body, &request); err != nil {
-		return nil, api.Refuse("read request: %v", err)
+		return nil, rpc.Refuse("read request: %v", err)
 	}
 	if p.RunningFrontEnds()[request.Service] != p.Node {
-		return nil, api.Refuse("the front-end is not running on %s", p.Node)
+		return nil, rpc.Refuse("the front-end is not running on %s", p.Node)
 	}
 	return p.reportHere(ctx, request)
 }
@@ -185,7 +185,7 @@ func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (
 	if !facts.Quorum || facts.FromFollower || !facts.View.Settled {
 		return none, errors.New("the cluster has no leader")
 	}
-	in.Snapshot = op.Snapshot{State: p.Cluster.State(), Facts: facts}
+	in.Snapshot = api.Snapshot{State: p.Cluster.State(), Facts: facts}
 	in.Forecast, err = restarter.ForecastAll(ctx, &in.Snapshot.State, facts.View)
 	if err != nil {
 		return none, fmt.Errorf("read OpenNebula: %w", err)

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func TestProtectionSaysWhyItIsUnknown(t *testing.T) {
@@ -20,7 +20,7 @@ func TestProtectionSaysWhyItIsUnknown(t *testing.T) {
 		"it runs here":  {change: func(*Server, *accesstest.Cluster) {}, hosts: 3},
 		"it is stopped": {change: func(_ *Server, c *accesstest.Cluster) { c.StopService() }, want: "the front-end is not running"},
 		"no leader": {want: "the cluster has no leader", change: func(s *Server, _ *accesstest.Cluster) {
-			s.Facts = func(context.Context) op.Facts { return op.Facts{View: core.View{Settled: true}} }
+			s.Facts = func(context.Context) api.Facts { return api.Facts{View: core.View{Settled: true}} }
 		}},
 		"the holder is unreachable": {want: accesstest.ErrBroken.Error(), change: func(s *Server, c *accesstest.Cluster) {
 			c.MoveTo("n3")
@@ -30,7 +30,7 @@ func TestProtectionSaysWhyItIsUnknown(t *testing.T) {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, cluster, _ := newRestartingCloud(t)
 			c.change(s, cluster)
-			p := s.newProtectionServer(func(context.Context) (op.Ceph, error) { return op.Ceph{}, accesstest.ErrBroken }, func(*core.State) bool { return false })
+			p := s.newProtectionServer(func(context.Context) (api.Ceph, error) { return api.Ceph{}, accesstest.ErrBroken }, func(*core.State) bool { return false })
 			all := accesstest.Must(p.list(t.Context(), accesstest.Root, opennebula.ProtectionRequest{}, nil))
 			if len(all) != 1 || all[0].Summary.Unknown != c.want || len(all[0].Hosts) != c.hosts {
 				t.Errorf("%+v", all)

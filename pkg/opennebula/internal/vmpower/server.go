@@ -3,7 +3,7 @@
 package vmpower
 
 import (
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/hostfence"
@@ -21,9 +21,9 @@ type Server struct {
 
 // Handle adds the shutdown and the start of VMs, and the forecast of restarts, to the server of requests.
 func (s *Server) Handle() {
-	requests.Handle(s.Server, opennebula.MethodSwitchGuests, api.AccessChange, s.switchGuests)
-	requests.Handle(s.Server, opennebula.MethodStopGuests, api.AccessChange, s.stopGuests)
-	requests.Handle(s.Server, opennebula.MethodForecast, api.AccessRead, s.forecast)
+	requests.Handle(s.Server, opennebula.MethodSwitchGuests, rpc.AccessChange, s.switchGuests)
+	requests.Handle(s.Server, opennebula.MethodStopGuests, rpc.AccessChange, s.stopGuests)
+	requests.Handle(s.Server, opennebula.MethodForecast, rpc.AccessRead, s.forecast)
 	requests.HandleWork(s.Server, workSwitchGuests, s.switchGuestsHere)
 	requests.HandleWork(s.Server, workListGuests, s.listGuestsHere)
 	requests.HandleWork(s.Server, workPowerOffGuests, s.powerOffGuestsHere)

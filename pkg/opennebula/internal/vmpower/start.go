@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -30,7 +30,7 @@ type startRound struct {
 func (r *startRound) run(ctx context.Context) error {
 	state := r.server.Cluster.State()
 	if state.Services[r.ask.Service].TurnedBack.Pending() {
-		return api.Refuse("no VM is started until OpenNebula's database agrees with the hosts. `keepone opennebula reconcile %s` shows the differences", r.ask.Service)
+		return rpc.Refuse("no VM is started until OpenNebula's database agrees with the hosts. `keepone opennebula reconcile %s` shows the differences", r.ask.Service)
 	}
 	plain, doubtful, err := r.choose(ctx)
 	if err != nil {
@@ -94,11 +94,11 @@ func (r *startRound) ruleOutCopies(ctx context.Context, vm int, hosts []oned.Hos
 		}
 		domains, err := r.server.Domains(ctx, r.ask.Service, r.nodeOf(possible.Host), possible.Host)
 		if err != nil {
-			return api.Refuse("VM %s is not started, because since a migration it may run on %s, whose libvirt does not respond: %v",
+			return rpc.Refuse("VM %s is not started, because since a migration it may run on %s, whose libvirt does not respond: %v",
 				r.nameOf(vm), possible.Host, err)
 		}
 		if domains.Has(vm) {
-			return api.Refuse("VM %s is not started, because it runs on %s since a migration that OpenNebula considers failed. "+
+			return rpc.Refuse("VM %s is not started, because it runs on %s since a migration that OpenNebula considers failed. "+
 				"Never start it in OpenNebula: run `virsh shutdown one-%d` on %[2]s first", r.nameOf(vm), possible.Host, vm)
 		}
 	}

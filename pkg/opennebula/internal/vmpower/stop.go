@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -126,7 +126,7 @@ func (h *stopHost) key() string {
 func (s *Server) stopGuests(ctx context.Context, _ requests.Caller, ask opennebula.StopGuests, _ func(any) error) (opennebula.Stopping, error) {
 	r := &stopRound{ask: ask, state: s.Cluster.State()}
 	if r.state.Level < core.LevelStoppedVMs {
-		return opennebula.Stopping{}, api.Refuse("the upgrade is not finalised: run `keepone upgrade finalize`")
+		return opennebula.Stopping{}, rpc.Refuse("the upgrade is not finalised: run `keepone upgrade finalize`")
 	}
 	r.view = s.OwnView(r.state)
 	r.memory = s.stops.take(ask.Began, clock.Now(ctx))

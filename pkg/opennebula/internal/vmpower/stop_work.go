@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -83,7 +83,7 @@ func (s *Server) checkBasis(basis opennebula.RowVersion) error {
 	return nil
 }
 
-var errPlanChanged = api.Refuse("the plan for the virtual machines has changed")
+var errPlanChanged = rpc.Refuse("the plan for the virtual machines has changed")
 
 // powerOffOrder contains the VMs that OpenNebula has to shut down, and those that it has to power off.
 type powerOffOrder struct {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -25,7 +25,7 @@ const switchTimeout = 10 * time.Second
 func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask opennebula.SwitchGuests, _ func(any) error) ([]int, error) {
 	holder := s.RunningFrontEnds()[ask.Service]
 	if holder == "" {
-		return nil, api.Refuse("%s is not running", ask.Service)
+		return nil, rpc.Refuse("%s is not running", ask.Service)
 	}
 	return requests.Ask[[]int](ctx, s.Server, c, holder, workSwitchGuests, ask, func(string) {})
 }
@@ -44,7 +44,7 @@ func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.
 	}
 	state := s.Cluster.State()
 	if ask.Basis.IsOutdated(&state) {
-		return nil, api.Refuse("the plan for the virtual machines of %s has changed", ask.Service)
+		return nil, rpc.Refuse("the plan for the virtual machines of %s has changed", ask.Service)
 	}
 	most := state.Spec.Service(ask.Service).Guests.WithDefaults().StartsPerHost
 	due, open := switchOrders(vms, ask, most)
@@ -78,7 +78,7 @@ func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) 
 		unconfirmed = earlier.Value
 	}
 	if unconfirmed.AndAbove && len(unconfirmed.VMs) == 0 {
-		return nil, api.Refuse("the hosts have not been queried for their running VMs since the rollback or restore of %s", service)
+		return nil, rpc.Refuse("the hosts have not been queried for their running VMs since the rollback or restore of %s", service)
 	}
 	return slices.DeleteFunc(vms, unconfirmed.Has), nil
 }

@@ -14,9 +14,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // StartTime is the wall time at which the cluster time of these clusters is 0.
@@ -33,7 +33,7 @@ func Event(id uint64, s float64, e core.Event) core.Event {
 }
 
 // Healthy is a cluster of two nodes and a witness, with front on a.
-func Healthy() op.Snapshot {
+func Healthy() api.Snapshot {
 	node := func(name core.NodeName) core.Node {
 		return core.Node{Name: name, State: core.NodeOnline, Since: At(10), BootID: core.BootID("boot/" + name)}
 	}
@@ -47,7 +47,7 @@ func Healthy() op.Snapshot {
 	address := func(last byte) []netip.Addr {
 		return []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, last}), netip.AddrFrom4([4]byte{10, 0, 1, last})}
 	}
-	return op.Snapshot{
+	return api.Snapshot{
 		State: core.State{
 			Cluster: "demo-1", Document: core.Document{Digest: "d1", Version: 3},
 			Spec: core.Spec{
@@ -66,12 +66,12 @@ func Healthy() op.Snapshot {
 			}},
 			History: []core.Event{Event(1, 5, core.Event{Kind: core.EventConfig, Reason: "cluster founded"})},
 		},
-		Facts: op.Facts{
+		Facts: api.Facts{
 			Self: "a", Leader: "b", Quorum: true, At: StartTime.Add(15 * time.Minute),
 			View: core.View{Self: "b", Settled: true, Voters: []core.NodeName{"a", "b", "w"}, Nodes: map[core.NodeName]core.NodeView{
 				"a": seen("a", ready), "b": seen("b", ready), "w": seen("w", core.Report{BMCs: tried, DocumentDigest: "d1"}),
 			}},
-			Own:   map[core.NodeName]op.Own{"a": {Ceph: &op.CephOutlook{Expires: At(1e6)}}},
+			Own:   map[core.NodeName]api.Own{"a": {Ceph: &api.CephOutlook{Expires: At(1e6)}}},
 			BMC:   map[core.NodeName]string{},
 			Links: map[core.NodeName]map[int]time.Duration{"a": links, "b": links, "w": links},
 		},
@@ -79,7 +79,7 @@ func Healthy() op.Snapshot {
 }
 
 // Lost is the same cluster after the loss of a and its BMC. b's storage is not ready.
-func Lost() op.Snapshot {
+func Lost() api.Snapshot {
 	snapshot := Healthy()
 	s := &snapshot.State
 	a := s.Nodes["a"]
@@ -104,9 +104,9 @@ func Lost() op.Snapshot {
 }
 
 // RefuseLogin lets the node by report that the BMC of a machine refuses its password.
-func RefuseLogin(snapshot *op.Snapshot, by, machine core.NodeName) {
+func RefuseLogin(snapshot *api.Snapshot, by, machine core.NodeName) {
 	if snapshot.Facts.Own == nil {
-		snapshot.Facts.Own = map[core.NodeName]op.Own{}
+		snapshot.Facts.Own = map[core.NodeName]api.Own{}
 	}
 	own := snapshot.Facts.Own[by]
 	own.BMCLoginRefused = append(own.BMCLoginRefused, machine)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -85,7 +85,7 @@ func (l *Led) Propose(_ context.Context, c core.Command) (core.Outcome, error) {
 	l.Lock()
 	defer l.Unlock()
 	if l.NoLeader {
-		return core.Refused, api.ErrNoLeader
+		return core.Refused, rpc.ErrNoLeader
 	}
 	err := core.CheckWithView(l.Has, c, l.View)
 	next := l.Has

@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node/nodetest"
@@ -44,7 +44,7 @@ const only = "OCF_RESKEY_mode=container"
 func TestWholeLife(t *testing.T) {
 	w := nodetest.New(t)
 	w.Serve(t)
-	w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+	w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 		w.Activate(t)
 		return pacemaker.Claimed{Epoch: 3}, nil
 	}
@@ -67,7 +67,7 @@ func TestWholeLife(t *testing.T) {
 // The container alone, on a volume that other resources map and mount.
 func TestContainerLife(t *testing.T) {
 	w := nodetest.New(t)
-	w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+	w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 		w.Activate(t)
 		return pacemaker.Claimed{Epoch: 3}, nil
 	}
@@ -211,10 +211,10 @@ func TestStartWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := nodetest.New(t)
 		asked := 0
-		w.Claim = func(_ context.Context, _ pacemaker.Claim, send func(op.Progress)) (pacemaker.Claimed, error) {
+		w.Claim = func(_ context.Context, _ pacemaker.Claim, send func(api.Progress)) (pacemaker.Claimed, error) {
 			asked++
-			send(op.Progress{Text: "fsck"})
-			return pacemaker.Claimed{}, &api.Error{Code: api.CodeUnknown, Message: "keeponed went away"}
+			send(api.Progress{Text: "fsck"})
+			return pacemaker.Claimed{}, &rpc.Error{Code: rpc.CodeUnknown, Message: "keeponed went away"}
 		}
 		o := w.Run(t.Context(), New, ocf.Start)
 		if o.Code != ocf.ErrGeneric || !strings.Contains(o.Reason, "keeponed went away") || asked < 10 {
@@ -245,10 +245,10 @@ func TestAttempts(t *testing.T) {
 			w.Activate(t)
 			w.Facts = release.Facts{Mounted: true, MapperAlive: true, MapperHasProcesses: true}
 			asked := 0
-			w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+			w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 				if asked++; asked <= tt.fails {
 					w.Facts = release.Facts{Mounted: true, MapperAlive: true, MapperHasProcesses: true} // left by a failed start
-					return pacemaker.Claimed{}, api.Refuse("no container")
+					return pacemaker.Claimed{}, rpc.Refuse("no container")
 				}
 				return pacemaker.Claimed{Epoch: 3}, nil
 			}
@@ -268,9 +268,9 @@ func TestStartIsNotRepeatedOnABrokenVolume(t *testing.T) {
 			w.Facts = release.Facts{Mounted: true, MapperAlive: true, MapperHasProcesses: true}
 			w.Probed = pacemaker.Probed{Reason: "its device can't be read"}
 			claims := 0
-			w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+			w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 				claims++
-				return pacemaker.Claimed{}, api.Refuse("its volume fails")
+				return pacemaker.Claimed{}, rpc.Refuse("its volume fails")
 			}
 			o := w.Run(t.Context(), New, ocf.Start, "OCF_RESKEY_attempts=3", "OCF_RESKEY_mode="+mode)
 			if o.Code != ocf.ErrGeneric || claims != want {
@@ -287,10 +287,10 @@ func TestAttemptsPauseForTheBackoff(t *testing.T) {
 			w.Activate(t)
 			w.Facts = release.Facts{}
 			var claims []time.Time
-			w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+			w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 				claims = append(claims, time.Now())
 				w.Health.Backoff = map[core.ServiceName]time.Duration{"one": backoff, "two": time.Minute}
-				return pacemaker.Claimed{}, api.Refuse("no container")
+				return pacemaker.Claimed{}, rpc.Refuse("no container")
 			}
 			w.Run(t.Context(), New, ocf.Start, "OCF_RESKEY_attempts=2", "OCF_RESKEY_CRM_meta_timeout=180000")
 			if len(claims) != 2 || claims[1].Sub(claims[0]) != want {

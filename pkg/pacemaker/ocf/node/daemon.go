@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 )
@@ -70,7 +70,7 @@ func (n Node) Awake(ctx context.Context, patience time.Duration) (pacemaker.Heal
 
 // noAccess adds the exit code to a permission error, which only an operator can correct.
 func noAccess(err error) error {
-	if errors.Is(err, api.ErrNoAccess) {
+	if errors.Is(err, rpc.ErrNoAccess) {
 		return ocf.Fail(ocf.ErrPerm, "%v", err)
 	}
 	return err
@@ -171,7 +171,7 @@ const deadAfter = 10 * time.Second
 func (n Node) Claim(ctx context.Context, claim pacemaker.Claim) (pacemaker.Claimed, error) {
 	last := ""
 	heard := func(line json.RawMessage) {
-		var p op.Progress
+		var p api.Progress
 		if json.Unmarshal(line, &p) == nil && p.Text != "" {
 			last = p.Text
 		}
@@ -180,7 +180,7 @@ func (n Node) Claim(ctx context.Context, claim pacemaker.Claim) (pacemaker.Claim
 	for d := time.Duration(0); ; {
 		var claimed pacemaker.Claimed
 		err := noAccess(n.Daemon.Call(ctx, pacemaker.MethodClaim, claim, heard, &claimed))
-		if !errors.Is(err, api.ErrNoDaemon) {
+		if !errors.Is(err, rpc.ErrNoDaemon) {
 			lastReached = clock.Now(ctx)
 		}
 		switch {
@@ -188,9 +188,9 @@ func (n Node) Claim(ctx context.Context, claim pacemaker.Claim) (pacemaker.Claim
 			return claimed, nil
 		case final(err):
 			return claimed, err
-		case api.CodeOf(err) == api.CodeRefused:
+		case rpc.CodeOf(err) == rpc.CodeRefused:
 			return claimed, n.refused(ctx, claim.Service, err)
-		case api.CodeOf(err) == api.CodeTimeout:
+		case rpc.CodeOf(err) == rpc.CodeTimeout:
 			return claimed, ocf.Fail(ocf.ErrGeneric, "%s was not started in time: %v", claim.Service, err)
 		case clock.Now(ctx).Sub(lastReached) >= deadAfter:
 			return claimed, ocf.Fail(ocf.ErrGeneric, "%s was not started, because keeponed is dead: %v", claim.Service, err)

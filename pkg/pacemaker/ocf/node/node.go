@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
@@ -36,7 +36,7 @@ type Kernel interface {
 	StopContainer(ctx context.Context, runDir string, r release.Record, o release.Options) release.Result
 }
 
-// Daemon calls keeponed over its socket, as api.CallLocal does.
+// Daemon calls keeponed over its socket, as rpc.CallLocal does.
 type Daemon interface {
 	Call(ctx context.Context, method string, req any, onLine func(json.RawMessage), resp any) error
 }
@@ -44,7 +44,7 @@ type Daemon interface {
 // Open returns the real node. If daemonSocket is empty, the socket is in the run directory.
 func Open(runDir, daemonSocket string) Node {
 	if daemonSocket == "" {
-		daemonSocket = api.Socket(runDir)
+		daemonSocket = rpc.Socket(runDir)
 	}
 	return Node{RunDir: runDir, Kernel: kernel{}, Daemon: Socket(daemonSocket), Attributes: updater{}, Memory: files(runDir), Links: symlinks{}}
 }
@@ -54,7 +54,7 @@ type Socket string
 
 // Call implements Daemon.
 func (s Socket) Call(ctx context.Context, method string, req any, onLine func(json.RawMessage), resp any) error {
-	return api.CallLocal(ctx, string(s), method, req, onLine, resp)
+	return rpc.CallLocal(ctx, string(s), method, req, onLine, resp)
 }
 
 type kernel struct{}

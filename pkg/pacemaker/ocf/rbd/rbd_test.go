@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node/nodetest"
@@ -43,7 +43,7 @@ func expect(t *testing.T, w *nodetest.World, verb ocf.Verb, code ocf.Code, reaso
 
 // maps lets every claim succeed, with the volume mapped.
 func maps(t *testing.T, w *nodetest.World) {
-	w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+	w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 		w.Activate(t)
 		w.Facts = release.Facts{MapperAlive: true, MapperHasProcesses: true}
 		return pacemaker.Claimed{Epoch: 3, Stage: core.StagePromoted, Device: "/dev/loop7"}, nil
@@ -210,19 +210,19 @@ func TestStartWithoutScore(t *testing.T) {
 
 // A daemon that restarts while it promotes is asked again; one that refuses is not.
 func TestPromoteWaits(t *testing.T) {
-	lost := &api.Error{Code: api.CodeUnknown, Message: "no answer from keeponed"}
+	lost := &rpc.Error{Code: rpc.CodeUnknown, Message: "no answer from keeponed"}
 	for name, tt := range map[string]struct {
 		answers []error // of one claim after the other; the last one stays
 		change  func(*nodetest.World)
 		code    ocf.Code
 		reason  string
 	}{
-		"restart":   {answers: []error{lost, api.ErrNoDaemon, nil}, code: ocf.Success},
-		"no quorum": {answers: []error{&api.Error{Code: api.CodeNoQuorum, Message: "no leader"}}, code: ocf.ErrGeneric, reason: "no leader"},
-		"refused":   {answers: []error{api.Refuse("maintenance")}, code: ocf.ErrGeneric, reason: "refused: maintenance"},
-		"no access": {answers: []error{api.ErrNoAccess}, code: ocf.ErrPerm, reason: "only root"},
+		"restart":   {answers: []error{lost, rpc.ErrNoDaemon, nil}, code: ocf.Success},
+		"no quorum": {answers: []error{&rpc.Error{Code: rpc.CodeNoQuorum, Message: "no leader"}}, code: ocf.ErrGeneric, reason: "no leader"},
+		"refused":   {answers: []error{rpc.Refuse("maintenance")}, code: ocf.ErrGeneric, reason: "refused: maintenance"},
+		"no access": {answers: []error{rpc.ErrNoAccess}, code: ocf.ErrPerm, reason: "only root"},
 		"not its node": {
-			answers: []error{api.Refuse("a may not have one")}, code: ocf.ErrInstalled, reason: "may not have",
+			answers: []error{rpc.Refuse("a may not have one")}, code: ocf.ErrInstalled, reason: "may not have",
 			change: func(w *nodetest.World) { w.Health.Services["one"] = pacemaker.Eligibility{Excluded: true} },
 		},
 	} {
@@ -230,7 +230,7 @@ func TestPromoteWaits(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := nodetest.New(t)
 				asked := 0
-				w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+				w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 					err := tt.answers[min(asked, len(tt.answers)-1)]
 					asked++
 					return pacemaker.Claimed{Device: "/dev/loop7"}, err
@@ -251,9 +251,9 @@ func TestFailedPromotionPausesForTheBackoff(t *testing.T) {
 	for backoff, want := range map[time.Duration]time.Duration{0: 0, 8 * time.Second: 8 * time.Second, time.Hour: 45 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			w := nodetest.New(t)
-			w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+			w.Claim = func(context.Context, pacemaker.Claim, func(api.Progress)) (pacemaker.Claimed, error) {
 				w.Health.Backoff = map[core.ServiceName]time.Duration{"one": backoff}
-				return pacemaker.Claimed{}, api.Refuse("the volume can't be mapped")
+				return pacemaker.Claimed{}, rpc.Refuse("the volume can't be mapped")
 			}
 			began := time.Now()
 			o := w.Run(t.Context(), New, ocf.Promote, "OCF_RESKEY_CRM_meta_timeout=180000")
@@ -295,8 +295,8 @@ func TestPromoteSaysWhatItWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := nodetest.New(t)
 		hungUp := false
-		w.Claim = func(ctx context.Context, _ pacemaker.Claim, send func(op.Progress)) (pacemaker.Claimed, error) {
-			send(op.Progress{Text: "waiting for the fence of b"})
+		w.Claim = func(ctx context.Context, _ pacemaker.Claim, send func(api.Progress)) (pacemaker.Claimed, error) {
+			send(api.Progress{Text: "waiting for the fence of b"})
 			<-ctx.Done()
 			hungUp = true
 			return pacemaker.Claimed{}, ctx.Err()

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
@@ -80,13 +80,13 @@ func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table
 
 // Request makes the same request as an operator, and does not wait for the result. The request is refused if its plan has
 // changed since state, because this node may have been stalled while another leader finished the plan.
-func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r op.Request) error {
+func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r api.Request) error {
 	_, err := d.RequestWithAnswer(ctx, state, by, r)
 	return err
 }
 
 // RequestWithAnswer is Request for a caller that needs the answer.
-func (d *Daemon) RequestWithAnswer(ctx context.Context, state *core.State, by string, r op.Request) (op.Answer, error) {
+func (d *Daemon) RequestWithAnswer(ctx context.Context, state *core.State, by string, r api.Request) (api.Answer, error) {
 	if state.Level >= core.LevelPatience {
 		r.Basis = core.RowVersion{Table: planned.PowerTable.Name, Key: planned.Key}
 		if history.PlanOf(by) == history.PlanRoll {
@@ -97,7 +97,7 @@ func (d *Daemon) RequestWithAnswer(ctx context.Context, state *core.State, by st
 	ctx, cancel := clock.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	r.NoWait = true
-	answer, err := d.Do(ctx, requests.Caller{Name: by, Access: api.AccessChange}, r, func(any) error { return nil })
+	answer, err := d.Do(ctx, requests.Caller{Name: by, Access: rpc.AccessChange}, r, func(any) error { return nil })
 	if err == nil && (answer.State == core.RequestRefused || answer.State == core.RequestFailed) {
 		err = errors.New(answer.Text)
 	}
@@ -112,7 +112,7 @@ func Call[Out any](ctx context.Context, d *Daemon, method string, in any) (out O
 	if err != nil {
 		return out, fmt.Errorf("encode request: %w", err)
 	}
-	answer, err := d.Serve(ctx, requests.Caller{Name: "keepone", Access: api.AccessChange}, method, body, func(any) error { return nil })
+	answer, err := d.Serve(ctx, requests.Caller{Name: "keepone", Access: rpc.AccessChange}, method, body, func(any) error { return nil })
 	out, _ = answer.(Out)
 	return out, err
 }

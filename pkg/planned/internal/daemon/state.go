@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -74,7 +74,7 @@ func Obstacle(state *core.State) string {
 // RefuseDuringRoll returns a refusal if a roll has not finished.
 func RefuseDuringRoll(state *core.State) error {
 	if other := planned.CurrentRoll(state); other.Active() {
-		return api.Refuse("a roll of %s has not finished: %s. `keepone roll stop` cancels it", other.By, other.Progress())
+		return rpc.Refuse("a roll of %s has not finished: %s. `keepone roll stop` cancels it", other.By, other.Progress())
 	}
 	return nil
 }

@@ -4,9 +4,9 @@ package evacuation
 import (
 	"context"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -47,7 +47,7 @@ var NextStep = map[planned.Step]planned.Step{planned.StepFlag: planned.StepGuest
 // DrainServices drains a node, and waits until its services run on other nodes.
 func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName, by string) step.Result {
 	if !state.Nodes[node].Standby {
-		answer, err := d.RequestWithAnswer(ctx, state, by, op.Request{Kind: core.RequestDrain, Node: node})
+		answer, err := d.RequestWithAnswer(ctx, state, by, api.Request{Kind: core.RequestDrain, Node: node})
 		if err != nil {
 			return step.WaitFor(err)
 		}
@@ -66,7 +66,7 @@ func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, nod
 // Undo undoes the steps of Leave. The undrain also enables the host in OpenNebula.
 func Undo(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation, by string) step.Result {
 	if _, isMember := state.Nodes[a.Node]; a.Drain && isMember {
-		if err := d.Request(ctx, state, by, op.Request{Kind: core.RequestUndrain, Node: a.Node}); err != nil {
+		if err := d.Request(ctx, state, by, api.Request{Kind: core.RequestUndrain, Node: a.Node}); err != nil {
 			return step.WaitFor(err)
 		}
 	}

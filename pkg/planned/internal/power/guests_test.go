@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -52,12 +52,12 @@ func newGuestRig(t *testing.T) *guestRig {
 		},
 	}}}
 	server := &requests.Server{Node: "n1", Cluster: g.cluster, Log: slog.New(slog.NewTextHandler(&g.log, nil))}
-	requests.Handle(server, opennebula.MethodStopGuests, api.AccessChange,
+	requests.Handle(server, opennebula.MethodStopGuests, rpc.AccessChange,
 		func(_ context.Context, _ requests.Caller, ask opennebula.StopGuests, _ func(any) error) (opennebula.Stopping, error) {
 			g.rounds = append(g.rounds, ask)
 			return g.found, g.err
 		})
-	requests.Handle(server, opennebula.MethodSwitchGuests, api.AccessChange,
+	requests.Handle(server, opennebula.MethodSwitchGuests, rpc.AccessChange,
 		func(_ context.Context, _ requests.Caller, ask opennebula.SwitchGuests, _ func(any) error) ([]int, error) {
 			g.switches = append(g.switches, fmt.Sprint(ask.Action, ask.VMs))
 			return g.open[ask.Action], g.err

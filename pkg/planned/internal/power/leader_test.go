@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
 )
@@ -34,7 +34,7 @@ func newLeader(t *testing.T) *leader {
 		l.Has.Spec.Power.UPSes = append(l.Has.Spec.Power.UPSes, upsOf(name))
 		l.reports[name] = mains(100)
 	}
-	l.ChangeFacts = func(f *op.Facts) {
+	l.ChangeFacts = func(f *api.Facts) {
 		for name, view := range l.lost {
 			f.View.Nodes[name] = view
 		}
@@ -197,7 +197,7 @@ func TestOnlyAnInformedLeaderDecides(t *testing.T) {
 	} {
 		l := newLeader(t)
 		l.controller.Leads = func() bool { return c.leads }
-		l.ChangeFacts = func(f *op.Facts) { f.View.Settled = c.settled }
+		l.ChangeFacts = func(f *api.Facts) { f.View.Settled = c.settled }
 		for _, ups := range l.Has.Spec.Power.UPSes {
 			l.controller.readings = append(l.controller.readings, reading{spec: ups}.next(l.Has.Spec.Power, battery(80), nil, time.Now()))
 		}

@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -479,7 +479,7 @@ func booted(t *testing.T, by string) *site {
 }
 
 func (s *site) ownStart() planned.LocalStart {
-	var own op.Own
+	var own api.Own
 	s.controller.AddOwn(&own)
 	if start := planned.OwnStart.Of(own.Extra); start != nil {
 		return *start

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
@@ -72,8 +72,8 @@ type Controller struct {
 
 // Handle registers the requests.
 func (s *Controller) Handle() {
-	requests.Handle(s.Server, planned.MethodPowerOff, api.AccessChange, s.powerOff)
-	requests.Handle(s.Server, planned.MethodPowerOn, api.AccessChange, s.powerOn)
+	requests.Handle(s.Server, planned.MethodPowerOff, rpc.AccessChange, s.powerOff)
+	requests.Handle(s.Server, planned.MethodPowerOn, rpc.AccessChange, s.powerOn)
 }
 
 // Loops returns the loops that run once State is current. Wake runs from the start.

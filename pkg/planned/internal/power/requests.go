@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -67,14 +67,14 @@ func putWithEvent(state *core.State, row planned.Power, e core.Event) (core.Comm
 func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{}, _ func(any) error) (string, error) {
 	if s.hasLeader() {
 		text, err := s.forceStart(ctx, s.Actor(c))
-		if err == nil || api.IsRefused(err) {
+		if err == nil || rpc.IsRefused(err) {
 			return text, err
 		}
 	}
 	record := s.currentRecord()
 	others := record.others(s.Node)
 	if len(record.Nodes) == 0 {
-		return "", api.Refuse("this node has no leader, and has not learned of the other nodes yet: power them on manually")
+		return "", rpc.Refuse("this node has no leader, and has not learned of the other nodes yet: power them on manually")
 	}
 	s.setForcer(s.Actor(c), clock.Now(ctx))
 	var names, booting, manual []string

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
 )
@@ -64,7 +64,7 @@ func (l *leader) rolls(node core.NodeName) {
 
 // onlyCanHold leaves one node that is ready to take the front-end.
 func (l *leader) onlyCanHold(node core.NodeName) {
-	l.ChangeFacts = func(f *op.Facts) {
+	l.ChangeFacts = func(f *api.Facts) {
 		for name, view := range f.View.Nodes {
 			if name != node {
 				view.Report.Ready = nil
@@ -75,7 +75,7 @@ func (l *leader) onlyCanHold(node core.NodeName) {
 
 // distrusts has b report a problem with the fence device of a node.
 func (l *leader) distrusts(node core.NodeName) {
-	l.ChangeFacts = func(f *op.Facts) {
+	l.ChangeFacts = func(f *api.Facts) {
 		f.View.Nodes["b"].Report.BMCs = map[core.NodeName]string{node: "it reports off while the node's heartbeats arrive"}
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
@@ -56,7 +56,7 @@ func (s *Controller) keepMaintenance(ctx context.Context, p poll) step.Result {
 	if mode.On && !isDue {
 		return step.Done()
 	}
-	return step.WaitFor(s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestMaintenance, For: period}))
+	return step.WaitFor(s.Request(ctx, p.state, powerActor, api.Request{Kind: core.RequestMaintenance, For: period}))
 }
 
 // isReleased reports whether the shutdown has stopped all services, and no node holds one.
@@ -94,7 +94,7 @@ func (s *Controller) stopServices(ctx context.Context, p poll) step.Result {
 	for _, spec := range p.state.Spec.Services {
 		svc := p.state.Services[spec.Name]
 		if !svc.Stopped {
-			if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestStop, Service: spec.Name}); err != nil {
+			if err := s.Request(ctx, p.state, powerActor, api.Request{Kind: core.RequestStop, Service: spec.Name}); err != nil {
 				result = step.WaitFor(err)
 				continue
 			}

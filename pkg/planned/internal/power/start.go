@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -150,7 +150,7 @@ func (s *Controller) removeNoOut(ctx context.Context, p poll) error {
 func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	o := p.shutdown
 	if ownsMaintenance(p.state) {
-		if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestMaintenanceOff}); err != nil {
+		if err := s.Request(ctx, p.state, powerActor, api.Request{Kind: core.RequestMaintenanceOff}); err != nil {
 			return step.WaitFor(err)
 		}
 		return step.Wait("maintenance mode ends")
@@ -166,7 +166,7 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 		return step.Wait("Pacemaker is still in maintenance-mode")
 	}
 	if holder := holderToFence(p); holder != "" {
-		if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestFence, Node: holder}); err != nil {
+		if err := s.Request(ctx, p.state, powerActor, api.Request{Kind: core.RequestFence, Node: holder}); err != nil {
 			return step.WaitFor(err)
 		}
 	}
@@ -238,7 +238,7 @@ func holderToFence(p poll) core.NodeName {
 
 // startService requests the start of a service that the shutdown has stopped.
 func (s *Controller) startService(ctx context.Context, p poll, name core.ServiceName) step.Result {
-	if err := s.Request(ctx, p.state, powerActor, op.Request{Kind: core.RequestStart, Service: name}); err != nil {
+	if err := s.Request(ctx, p.state, powerActor, api.Request{Kind: core.RequestStart, Service: name}); err != nil {
 		return step.WaitFor(err)
 	}
 	return step.Wait("%s", requests.WhereIs(*p.state, name))

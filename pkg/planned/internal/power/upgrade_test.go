@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -35,7 +35,7 @@ func newUpgradeSite(t *testing.T, row volume.UnfinishedUpgrade) *upgradeSite {
 	s := &upgradeSite{Led: requeststest.NewLed(t, core.Level), t: t, leads: true}
 	s.shutdown = &planned.Shutdown{Began: time.Now(), Step: planned.StepServices}
 	server := &requests.Server{Node: "a", Cluster: s.Led, Log: slog.New(slog.DiscardHandler)}
-	requests.Handle(server, volume.MethodRollback, api.AccessChange,
+	requests.Handle(server, volume.MethodRollback, rpc.AccessChange,
 		func(_ context.Context, _ requests.Caller, ask volume.RollbackRequest, _ func(any) error) (volume.RolledBack, error) {
 			s.rollbacks = append(s.rollbacks, ask)
 			if s.refusal == nil {

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
@@ -161,7 +161,7 @@ func (s *Controller) readingsOf(spec *core.PowerSpec) (all []reading, complete b
 }
 
 // AddOwn adds the readings, and the progress of its start of the cluster, to what this node reports about itself.
-func (s *Controller) AddOwn(own *op.Own) {
+func (s *Controller) AddOwn(own *api.Own) {
 	state := s.Cluster.State()
 	var row planned.Power
 	if s.hasLeader() {

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
@@ -22,7 +22,7 @@ type observation struct {
 	state  core.State
 	now    core.Time
 	status diagnosis.Status
-	facts  op.Facts
+	facts  api.Facts
 	ceph   ceph.Health
 }
 
@@ -35,7 +35,7 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 		return observation{}, errUnsettled
 	}
 	o := observation{state: c.Cluster.State(), now: c.Cluster.Now(), facts: facts}
-	o.status = diagnosis.NewStatus(op.Snapshot{State: o.state, Facts: facts}, c.Views)
+	o.status = diagnosis.NewStatus(api.Snapshot{State: o.state, Facts: facts}, c.Views)
 	var err error
 	o.ceph, err = c.CephHealth(ctx, &o.state)
 	return o, err

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -58,7 +58,7 @@ func (p *poll) mayBegin(ctx context.Context) step.Result {
 }
 
 // whyNeeded returns why Raft, corosync or Ceph needs a node, or "".
-func (c *Controller) whyNeeded(ctx context.Context, state *core.State, facts op.Facts, node core.NodeName) string {
+func (c *Controller) whyNeeded(ctx context.Context, state *core.State, facts api.Facts, node core.NodeName) string {
 	if err := facts.Forecast.Err(); err != nil {
 		return err.Error()
 	}

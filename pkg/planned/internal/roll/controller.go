@@ -17,7 +17,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -43,9 +43,9 @@ type Controller struct {
 
 // Handle registers the requests.
 func (c *Controller) Handle() {
-	requests.Handle(c.Server, planned.MethodRoll, api.AccessChange, c.startRoll)
-	requests.Handle(c.Server, planned.MethodResumeRoll, api.AccessChange, c.resumeRoll)
-	requests.Handle(c.Server, planned.MethodStopRoll, api.AccessChange, c.stopRoll)
+	requests.Handle(c.Server, planned.MethodRoll, rpc.AccessChange, c.startRoll)
+	requests.Handle(c.Server, planned.MethodResumeRoll, rpc.AccessChange, c.resumeRoll)
+	requests.Handle(c.Server, planned.MethodStopRoll, rpc.AccessChange, c.stopRoll)
 	c.HideInRows = append(c.HideInRows, hideArguments)
 }
 

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
@@ -96,14 +96,14 @@ func TestOnlyTheNodesGetTheArgumentsOfTheCommand(t *testing.T) {
 }
 
 func TestRequestWaitsForReports(t *testing.T) {
-	for name, late := range map[string]func(*world, *op.Facts){
-		"report":   func(_ *world, f *op.Facts) { f.View.Nodes["c"] = core.NodeView{Live: core.LiveOnline} },
-		"election": func(_ *world, f *op.Facts) { f.Quorum = false },
-		"suspect":  func(w *world, _ *op.Facts) { w.SetState("c", core.NodeSuspect) },
+	for name, late := range map[string]func(*world, *api.Facts){
+		"report":   func(_ *world, f *api.Facts) { f.View.Nodes["c"] = core.NodeView{Live: core.LiveOnline} },
+		"election": func(_ *world, f *api.Facts) { f.Quorum = false },
+		"suspect":  func(w *world, _ *api.Facts) { w.SetState("c", core.NodeSuspect) },
 	} {
 		inWorld(t, name, func(w *world) {
 			began := time.Now()
-			w.ChangeFacts = func(f *op.Facts) {
+			w.ChangeFacts = func(f *api.Facts) {
 				w.SetState("c", core.NodeOnline)
 				if time.Since(began) < 10*time.Second {
 					late(w, f)
@@ -161,7 +161,7 @@ func TestNodeThatShutsDownCountsAsAway(t *testing.T) {
 	inWorld(t, "for Ceph", func(w *world) {
 		w.announceShutdown("a")
 		w.CephCost = func(away []string) string { return strings.Join(away, "+") }
-		w.ChangeFacts = func(f *op.Facts) { f.View.Voters = []core.NodeName{"b"} }
+		w.ChangeFacts = func(f *api.Facts) { f.View.Voters = []core.NodeName{"b"} }
 		w.wantText(needed(w), "a+c")
 	})
 }

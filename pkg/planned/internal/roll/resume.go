@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -17,7 +17,7 @@ func (c *Controller) resumeRoll(ctx context.Context, caller requests.Caller, ask
 	if ask.Accept {
 		now, err := c.observe(ctx)
 		if err != nil {
-			return planned.Roll{}, api.Refuse("%v", err)
+			return planned.Roll{}, rpc.Refuse("%v", err)
 		}
 		accepted = now.baseline()
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -41,7 +41,7 @@ func (c *Controller) startRoll(ctx context.Context, caller requests.Caller, ask 
 		return r, err
 	}
 	if r.Forecast.Refusal != "" {
-		return planned.Roll{}, api.Refuse("%s", r.Forecast.Refusal)
+		return planned.Roll{}, rpc.Refuse("%s", r.Forecast.Refusal)
 	}
 	r.Forecast = nil
 	r.ID = c.Token()
@@ -53,7 +53,7 @@ func (c *Controller) startRoll(ctx context.Context, caller requests.Caller, ask 
 		r.Since = c.Cluster.Now()
 		// The row may be the only record of a reboot that another roll has begun since the plan was made.
 		if leaving := daemon.ShuttingDown(state, r.Since); len(leaving) > 0 {
-			return nil, api.Refuse("can't start a roll now: %s is shutting down", leaving[0])
+			return nil, rpc.Refuse("can't start a roll now: %s is shutting down", leaving[0])
 		}
 		return rowCommand(state, r, history.New(history.RollBegun, "a roll begins", fmt.Sprintf("%s on %d nodes, by %s", whatText(r), r.NodeCount(), r.By)))
 	})
@@ -64,15 +64,15 @@ func validate(ask planned.StartRoll) error {
 	stored, _ := json.Marshal(ask.Command) // strings can be encoded
 	switch {
 	case len(ask.Command) == 0 && !ask.Reboot:
-		return api.Refuse("a roll needs --reboot, a command, or both")
+		return rpc.Refuse("a roll needs --reboot, a command, or both")
 	case len(strings.Join(ask.Command, " ")) > maxCommand:
-		return api.Refuse("the command is longer than %d bytes: put it into a script on each node", maxCommand)
+		return rpc.Refuse("the command is longer than %d bytes: put it into a script on each node", maxCommand)
 	case len(stored) > maxStoredCommand:
-		return api.Refuse("the command contains too many special characters: put it into a script on each node")
+		return rpc.Refuse("the command contains too many special characters: put it into a script on each node")
 	case min(ask.CommandLimit, ask.WaitLimit) <= 0 || max(ask.CommandLimit, ask.WaitLimit) > longestStep:
-		return api.Refuse("the timeouts of a roll must be between 1 s and 24 h")
+		return rpc.Refuse("the timeouts of a roll must be between 1 s and 24 h")
 	case ask.Unmovable != "" && !slices.Contains(planned.UnmovablePolicies, ask.Unmovable):
-		return api.Refuse("unknown value %q of --unmovable: it must be refuse, stop or wait", ask.Unmovable)
+		return rpc.Refuse("unknown value %q of --unmovable: it must be refuse, stop or wait", ask.Unmovable)
 	}
 	return nil
 }
@@ -84,23 +84,23 @@ func (c *Controller) plan(ctx context.Context, ask planned.StartRoll) (planned.R
 		return planned.Roll{}, err
 	}
 	if ask.Unmovable == planned.UnmovableStop && state.Level < guestsLevel {
-		return planned.Roll{}, api.Refuse("can't start a roll with --unmovable stop: %v", core.ErrLevel)
+		return planned.Roll{}, rpc.Refuse("can't start a roll with --unmovable stop: %v", core.ErrLevel)
 	}
 	now, err := c.awaitReports(ctx)
 	if err != nil {
-		return planned.Roll{}, api.Refuse("can't start a roll now: %v", err)
+		return planned.Roll{}, rpc.Refuse("can't start a roll now: %v", err)
 	}
 	state = now.state
 	baseline := now.baseline()
 	for _, reason := range []string{daemon.Obstacle(&state), daemon.NotRunning(&state), now.compare(baseline, whileInUse).Reason} {
 		if reason != "" {
-			return planned.Roll{}, api.Refuse("can't start a roll now: %s", reason)
+			return planned.Roll{}, rpc.Refuse("can't start a roll now: %s", reason)
 		}
 	}
 	order := planned.InOrder(&state, state.NodeNames()) // a leader has responded, so there is one
 	for _, node := range order {
 		if reason := c.whyNeeded(ctx, &state, now.facts, node); reason != "" {
-			return planned.Roll{}, api.Refuse("can't start a roll, because %s can't leave: %s", node, reason)
+			return planned.Roll{}, rpc.Refuse("can't start a roll, because %s can't leave: %s", node, reason)
 		}
 	}
 	return planned.Roll{

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
 )
@@ -70,8 +70,8 @@ var hazards = map[string]func(*world){
 	"health fails":                      func(w *world) { w.Fails["health"] = true },
 	"costs fails":                       func(w *world) { w.Fails["costs"] = true },
 	"Ceph would stop":                   func(w *world) { w.CephCost = func([]string) string { return "Ceph would stop" } },
-	"no leader has received heartbeats": func(w *world) { w.ChangeFacts = func(f *op.Facts) { f.View.Settled = false } },
-	"no leader":                         func(w *world) { w.ChangeFacts = func(f *op.Facts) { f.Quorum = false } },
+	"no leader has received heartbeats": func(w *world) { w.ChangeFacts = func(f *api.Facts) { f.View.Settled = false } },
+	"no leader":                         func(w *world) { w.ChangeFacts = func(f *api.Facts) { f.Quorum = false } },
 	"no recent heartbeat from c": func(w *world) {
 		w.changeView("c", func(v *core.NodeView) { v.Live = core.LiveSuspect })
 	},

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
@@ -232,7 +232,7 @@ func (w *world) addVM(vm rolltest.VM) *rolltest.VM {
 
 // changeView changes what the leader sees of a node.
 func (w *world) changeView(node core.NodeName, change func(*core.NodeView)) {
-	w.ChangeFacts = func(f *op.Facts) {
+	w.ChangeFacts = func(f *api.Facts) {
 		view := f.View.Nodes[node]
 		change(&view)
 		f.View.Nodes[node] = view

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -33,7 +33,7 @@ type VM struct {
 func (vm *VM) isListedOn(node core.NodeName) bool { return vm.Node == node && !vm.Off && !vm.Unlisted }
 
 func handle[In, Out any](c *Cluster, server *requests.Server, method string, respond func(In) (Out, error)) {
-	requests.Handle(server, method, api.AccessChange, func(_ context.Context, _ requests.Caller, in In, _ func(any) error) (Out, error) {
+	requests.Handle(server, method, rpc.AccessChange, func(_ context.Context, _ requests.Caller, in In, _ func(any) error) (Out, error) {
 		err := c.failure(method)
 		if method != opennebula.MethodDomains && c.Has.Services["one"].Grant == nil {
 			err = errors.New("one does not run")

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -34,7 +34,7 @@ type Cluster struct {
 	// Fails has the calls that fail: "health", "costs", "noout", "drain", "undrain", "commit", and methods of package opennebula.
 	Fails map[string]bool
 	// ChangeFacts changes what the leader sees.
-	ChangeFacts func(*op.Facts)
+	ChangeFacts func(*api.Facts)
 	// Log has each change that was requested, such as "drain a". Events has the texts for the history.
 	Log, Events []string
 
@@ -157,7 +157,7 @@ func (c *Cluster) commitRow(ctx context.Context, row core.SetRow) (core.Outcome,
 }
 
 // Facts returns what the leader sees. It hears the nodes that are online in State.
-func (c *Cluster) Facts(context.Context) op.Facts {
+func (c *Cluster) Facts(context.Context) api.Facts {
 	view := core.View{Settled: true, Voters: c.Has.NodeNames(), Nodes: map[core.NodeName]core.NodeView{}}
 	for name, node := range c.Has.Nodes {
 		if node.State == core.NodeOnline {
@@ -165,7 +165,7 @@ func (c *Cluster) Facts(context.Context) op.Facts {
 			view.Nodes[name] = core.NodeView{Live: core.LiveOnline, BootID: node.BootID, Daemon: true, Report: report}
 		}
 	}
-	facts := op.Facts{Quorum: true, Leader: "a", Now: c.At, View: view}
+	facts := api.Facts{Quorum: true, Leader: "a", Now: c.At, View: view}
 	if c.ChangeFacts != nil {
 		c.ChangeFacts(&facts)
 	}

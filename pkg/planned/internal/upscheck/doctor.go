@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
@@ -30,7 +30,7 @@ func (c *Checker) Handle() {
 
 // Doctor has every online node check the UPSes, and returns the lines of `keepone doctor`. Only warnings fail: an
 // operator may be unable to remove the other findings.
-func (c *Checker) Doctor(ctx context.Context) []op.Check {
+func (c *Checker) Doctor(ctx context.Context) []api.Check {
 	state := c.Cluster.State()
 	if state.Spec.Power == nil {
 		return nil
@@ -42,20 +42,20 @@ func (c *Checker) Doctor(ctx context.Context) []op.Check {
 	findings := planned.UPSFindings(state.Spec, checks)
 	for _, f := range findings {
 		isNote := f.Severity == core.SeverityInfo
-		lines = append(lines, op.Check{What: "UPS", OK: isNote, Note: isNote, Text: f.Text + ". " + terminal.Capitalize(f.Next)})
+		lines = append(lines, api.Check{What: "UPS", OK: isNote, Note: isNote, Text: f.Text + ". " + terminal.Capitalize(f.Next)})
 	}
 	for _, ups := range state.Spec.Power.UPSes {
 		name := planned.UPSName(ups)
 		if !slices.ContainsFunc(findings, func(f planned.UPSFinding) bool { return f.UPS == name }) {
 			text := fmt.Sprintf("%s is ready for an outage. upsd does not reveal whether the user %s has \"instcmds = shutdown.return\"", name, ups.User)
-			lines = append(lines, op.Check{What: "UPS", OK: true, Text: text})
+			lines = append(lines, api.Check{What: "UPS", OK: true, Text: text})
 		}
 	}
 	return lines
 }
 
 // askNodes returns the checks of the online nodes, and a line for each one that has failed to respond.
-func (c *Checker) askNodes(ctx context.Context, state *core.State) (map[core.NodeName]*planned.UPSCheck, []op.Check) {
+func (c *Checker) askNodes(ctx context.Context, state *core.State) (map[core.NodeName]*planned.UPSCheck, []api.Check) {
 	ctx, cancel := clock.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
 	nodes := slices.DeleteFunc(state.NodeNames(), func(node core.NodeName) bool { return state.Nodes[node].State != core.NodeOnline })
@@ -69,10 +69,10 @@ func (c *Checker) askNodes(ctx context.Context, state *core.State) (map[core.Nod
 	}
 	group.Wait()
 	checks := map[core.NodeName]*planned.UPSCheck{}
-	var failures []op.Check
+	var failures []api.Check
 	for i, node := range nodes {
 		if errs[i] != nil {
-			failures = append(failures, op.Check{Node: node, What: "UPS", Text: fmt.Sprintf("the node has not checked the UPSes: %v", errs[i])})
+			failures = append(failures, api.Check{Node: node, What: "UPS", Text: fmt.Sprintf("the node has not checked the UPSes: %v", errs[i])})
 		} else if results[i] != nil {
 			checks[node] = results[i]
 		}

@@ -13,10 +13,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -94,7 +94,7 @@ func intervalAfter(result *planned.UPSCheck) time.Duration {
 }
 
 // AddOwn adds the newest check to what this node reports about itself.
-func (c *Checker) AddOwn(own *op.Own) { planned.OwnUPSCheck.Set(&own.Extra, c.newest()) }
+func (c *Checker) AddOwn(own *api.Own) { planned.OwnUPSCheck.Set(&own.Extra, c.newest()) }
 
 // newest returns the newest check, or nil if there is no UPS.
 func (c *Checker) newest() *planned.UPSCheck {

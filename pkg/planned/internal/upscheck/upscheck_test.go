@@ -14,9 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -150,7 +150,7 @@ func (s *site) after(d time.Duration, change func()) planned.UPSFacts {
 	s.with(change)
 	time.Sleep(d)
 	synctest.Wait()
-	var own op.Own
+	var own api.Own
 	s.checker.AddOwn(&own)
 	return planned.OwnUPSCheck.Of(own.Extra).UPSes[planned.UPSName(left)]
 }
@@ -229,7 +229,7 @@ func TestAChangedAccountIsCheckedAtOnce(t *testing.T) {
 		s.want("logins after the user was removed", &s.logins, 4)
 
 		s.configure()
-		var own op.Own
+		var own api.Own
 		s.checker.AddOwn(&own)
 		if len(own.Extra) > 0 {
 			s.t.Errorf("without [power] the node reports %+v", own.Extra)
@@ -345,7 +345,7 @@ func TestDoctor(t *testing.T) {
 		expect := func(when string, want ...string) {
 			s.t.Helper()
 			lines := s.checker.Doctor(s.t.Context())
-			matches := slices.EqualFunc(lines, want, func(line op.Check, prefix string) bool {
+			matches := slices.EqualFunc(lines, want, func(line api.Check, prefix string) bool {
 				if line.Note {
 					line.Text = "note: " + line.Text
 				}

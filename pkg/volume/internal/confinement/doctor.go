@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // methodStatus of the node protocol returns a member's status.
@@ -45,7 +45,7 @@ type collector struct {
 
 // checks returns a line for each node that uses AppArmor. A member that does not respond, or that runs an
 // older version, gets none: doctor has other lines for both.
-func (d collector) checks(ctx context.Context) []op.Check {
+func (d collector) checks(ctx context.Context) []api.Check {
 	ctx, cancel := clock.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	cluster := d.state()
@@ -60,7 +60,7 @@ func (d collector) checks(ctx context.Context) []op.Check {
 		})
 	}
 	calls.Wait()
-	var checks []op.Check
+	var checks []api.Check
 	for i, node := range nodes {
 		if found[i].State != stateUnused {
 			checks = append(checks, found[i].check(node))
@@ -69,8 +69,8 @@ func (d collector) checks(ctx context.Context) []op.Check {
 	return checks
 }
 
-func (s status) check(node core.NodeName) op.Check {
-	check := op.Check{Node: node, What: "AppArmor"}
+func (s status) check(node core.NodeName) api.Check {
+	check := api.Check{Node: node, What: "AppArmor"}
 	switch s.State {
 	case stateReady:
 		check.OK = true

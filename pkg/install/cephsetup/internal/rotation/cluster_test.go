@@ -13,15 +13,15 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/storage"
@@ -175,13 +175,13 @@ func (c *testCluster) Propose(ctx context.Context, command core.Command) (core.O
 
 // Call implements console.Daemon.
 func (c *testCluster) Call(ctx context.Context, method string, request any, _ func(json.RawMessage), response any) error {
-	if method == op.MethodSnapshot {
+	if method == api.MethodSnapshot {
 		state := c.State()
-		*response.(*op.Snapshot) = op.Snapshot{State: state.WithoutSecretRows(), Facts: op.Facts{Quorum: true}}
+		*response.(*api.Snapshot) = api.Snapshot{State: state.WithoutSecretRows(), Facts: api.Facts{Quorum: true}}
 		return nil
 	}
 	return overWire(request, response, func(body json.RawMessage) (any, error) {
-		return c.server.Serve(ctx, requests.Caller{Name: "root", Access: api.AccessChange}, method, body, requeststest.Ignore)
+		return c.server.Serve(ctx, requests.Caller{Name: "root", Access: rpc.AccessChange}, method, body, requeststest.Ignore)
 	})
 }
 

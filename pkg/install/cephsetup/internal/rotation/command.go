@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
@@ -194,7 +194,7 @@ func (cmd *command) newKey(ctx context.Context, r Rotation) (string, error) {
 	if cmd.admin == nil {
 		cmd.c.Printf("%s", creationScript(r, keyType))
 		return "", fmt.Errorf("the rotation is %w: this node has no admin key. Run the commands above on a machine that has one, "+
-			"copy new.keyring here, and run `keepone ceph rotate-key --new-keyring new.keyring`", op.ErrInProgress)
+			"copy new.keyring here, and run `keepone ceph rotate-key --new-keyring new.keyring`", api.ErrInProgress)
 	}
 	key, err := cmd.admin.CopyUser(ctx, r.From, r.To, keyType)
 	if errors.Is(err, cephcli.ErrNoUser) {
@@ -227,7 +227,7 @@ func (cmd *command) retire(ctx context.Context, r Rotation) error {
 		for _, wait := range out.Waits {
 			cmd.c.Printf("  - %s\n", terminal.WithFullStop(wait))
 		}
-		return fmt.Errorf("the rotation is %w: Ceph accepts the old key until you run this command again after these steps", op.ErrInProgress)
+		return fmt.Errorf("the rotation is %w: Ceph accepts the old key until you run this command again after these steps", api.ErrInProgress)
 	}
 	if !in.Keep {
 		if err := cmd.deleteOldUser(ctx, r); err != nil {
@@ -258,7 +258,7 @@ func (cmd *command) deleteOldUser(ctx context.Context, r Rotation) error {
 		}
 		cmd.c.Printf("ceph auth rm %s\n", shell.QuoteIfNeeded("client."+r.From))
 		return fmt.Errorf("the rotation is %w: keepone has stopped using client.%s, but this node has no admin key. Unless other programs use that user, "+
-			"run the command above on a machine with the admin key. Then run this command again", op.ErrInProgress, r.From)
+			"run the command above on a machine with the admin key. Then run this command again", api.ErrInProgress, r.From)
 	}
 	clients, err := cmd.admin.ClientsOf(ctx, r.From)
 	if err != nil {
@@ -266,7 +266,7 @@ func (cmd *command) deleteOldUser(ctx context.Context, r Rotation) error {
 	}
 	if len(clients) > 0 {
 		return fmt.Errorf("the rotation is %w: client.%s is still connected to Ceph from %s. Give those programs another key and run this command again, "+
-			"or add --keep-old-user. The connection of a machine that was powered off is listed for some minutes", op.ErrInProgress, r.From, strings.Join(clients, ", "))
+			"or add --keep-old-user. The connection of a machine that was powered off is listed for some minutes", api.ErrInProgress, r.From, strings.Join(clients, ", "))
 	}
 	err = cmd.c.Confirm(ctx, fmt.Sprintf("Ceph's user client.%s will be deleted. Nothing is connected with its key, "+
 		"but a script or another cluster that shares the key will lose access. --keep-old-user prevents that.", r.From))

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -42,7 +42,7 @@ type followRequest struct {
 func (n *node) serveTest(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
 	var in testRequest
 	if err := format1.Unmarshal(body, &in); err != nil {
-		return nil, api.Refuse("read request: %v", err)
+		return nil, rpc.Refuse("read request: %v", err)
 	}
 	state, _ := n.cluster.Watch()
 	report := Report{User: n.userInUse(&state)}
@@ -62,7 +62,7 @@ func (n *node) serveTest(ctx context.Context, _ core.NodeName, body json.RawMess
 func (n *node) serveFollow(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
 	var in followRequest
 	if err := format1.Unmarshal(body, &in); err != nil {
-		return nil, api.Refuse("read request: %v", err)
+		return nil, rpc.Refuse("read request: %v", err)
 	}
 	state, err := awaitVersion(ctx, n.cluster, in.Version)
 	if err != nil {

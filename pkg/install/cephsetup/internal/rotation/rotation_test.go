@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
@@ -234,8 +234,8 @@ func TestReturningNodeTestsTheKeyFirst(t *testing.T) {
 		t.Errorf("the volume is mapped as %s, which the kernel can't use", user)
 	}
 
-	snapshot := op.Snapshot{State: c.State(), Facts: op.Facts{Own: map[core.NodeName]op.Own{}}}
-	var own op.Own
+	snapshot := api.Snapshot{State: c.State(), Facts: api.Facts{Own: map[core.NodeName]api.Own{}}}
+	var own api.Own
 	c.nodes["n3"].addOwn(&own)
 	snapshot.Facts.Own["n3"] = own
 	checks := doctorChecks(snapshot)

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage"
@@ -58,18 +58,18 @@ func Register(d *feature.Daemon) {
 	d.WhenCurrent(n.run)
 	d.BeforeStart = append(d.BeforeStart, n.beforeStart)
 	d.Own = append(d.Own, n.addOwn)
-	d.Checks = append(d.Checks, readiness.Check{OfCluster: func(ctx context.Context) []op.Check {
-		return doctorChecks(op.Snapshot{State: d.Requests.Cluster.State(), Facts: d.Requests.Facts(ctx)})
+	d.Checks = append(d.Checks, readiness.Check{OfCluster: func(ctx context.Context) []api.Check {
+		return doctorChecks(api.Snapshot{State: d.Requests.Cluster.State(), Facts: d.Requests.Facts(ctx)})
 	}})
 	(&server{Server: d.Requests, user: d.CephUser}).register()
 }
 
 func (s *server) register() {
-	requests.Handle(s.Server, methodBegin, api.AccessChange, s.begin)
-	requests.Handle(s.Server, methodSwitch, api.AccessChange, s.switchNodes)
-	requests.Handle(s.Server, methodRetire, api.AccessChange, s.retire)
-	requests.Handle(s.Server, methodCancel, api.AccessChange, s.cancel)
-	requests.Handle(s.Server, methodFinish, api.AccessChange, s.finish)
+	requests.Handle(s.Server, methodBegin, rpc.AccessChange, s.begin)
+	requests.Handle(s.Server, methodSwitch, rpc.AccessChange, s.switchNodes)
+	requests.Handle(s.Server, methodRetire, rpc.AccessChange, s.retire)
+	requests.Handle(s.Server, methodCancel, rpc.AccessChange, s.cancel)
+	requests.Handle(s.Server, methodFinish, rpc.AccessChange, s.finish)
 }
 
 // change commits the rotation that next returns, with an event unless its text is empty, and waits until this node has
@@ -101,7 +101,7 @@ func (s *server) change(ctx context.Context, next func(Rotation) (changed Rotati
 // expect returns an error unless a rotation is the one of the request, and is in one of the phases.
 func expect(r Rotation, in step, phases ...Phase) error {
 	if r.To != in.To || !slices.Contains(phases, r.Phase) {
-		return api.Refuse("another operator has continued or cancelled the rotation to client.%s: see `keepone history`", in.To)
+		return rpc.Refuse("another operator has continued or cancelled the rotation to client.%s: see `keepone history`", in.To)
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (s *server) begin(ctx context.Context, c requests.Caller, _ step, _ func(an
 		}
 		r.From, r.FromKeyring = s.user.Get()
 		if r.replaces(r.From) {
-			return r, "", api.Refuse("%s still has client.%s from before the last rotation: run the command on another node", s.Node, r.From)
+			return r, "", rpc.Refuse("%s still has client.%s from before the last rotation: run the command on another node", s.Node, r.From)
 		}
 		r.Phase = phasePreparing
 		r.To = to
@@ -131,14 +131,14 @@ func (s *server) begin(ctx context.Context, c requests.Caller, _ step, _ func(an
 // checkCluster returns an error if a switch to another user would not work in this cluster.
 func checkCluster(state *core.State) error {
 	if state.Level < core.LevelHostSettings { // an older node would keep the old user
-		return api.Refuse("%v", core.ErrLevel)
+		return rpc.Refuse("%v", core.ErrLevel)
 	}
 	if !state.Spec.UsesCeph() {
-		return api.Refuse("no service has its volume in Ceph, so there is no key to rotate")
+		return rpc.Refuse("no service has its volume in Ceph, so there is no key to rotate")
 	}
 	for _, svc := range state.Spec.Services {
 		if place := svc.Backup.Place; place.CephConf != "" && place.CephUser == "" {
-			return api.Refuse("the backups of %s use the name of keepone's user in the Ceph cluster of %s, and a rotation changes that name: "+
+			return rpc.Refuse("the backups of %s use the name of keepone's user in the Ceph cluster of %s, and a rotation changes that name: "+
 				"set ceph_user in its [service.backup] to the current name", svc.Name, place.CephConf)
 		}
 	}
@@ -156,7 +156,7 @@ func (s *server) switchNodes(ctx context.Context, c requests.Caller, in step, se
 		return result{}, err
 	}
 	if _, err := cephconf.TypeOf(in.Key); err != nil {
-		return result{}, api.Refuse("the key of client.%s: %v", in.To, err)
+		return result{}, rpc.Refuse("the key of client.%s: %v", in.To, err)
 	}
 	sealed, err := s.Keys.Seal(in.Key)
 	if err != nil {
@@ -166,7 +166,7 @@ func (s *server) switchNodes(ctx context.Context, c requests.Caller, in step, se
 	progress.Say("the nodes test the key of client." + in.To)
 	responses := s.askAll(ctx, &state, peerTest, testRequest{User: in.To, SealedKey: sealed})
 	if failures := testFailures(r, responses, in.AllowDown); len(failures) > 0 {
-		return result{}, api.Refuse("no node has switched to client.%s. %s. Then run the command again, or cancel the rotation with --cancel",
+		return result{}, rpc.Refuse("no node has switched to client.%s. %s. Then run the command again, or cancel the rotation with --cancel",
 			in.To, strings.Join(failures, ". "))
 	}
 	// The key is committed first, so that every node that sees the next phase has it.
@@ -274,7 +274,7 @@ func remapAdvice(state *core.State, service core.ServiceName) string {
 func (s *server) cancel(ctx context.Context, _ requests.Caller, in step, _ func(any) error) (result, error) {
 	return s.change(ctx, func(r Rotation) (Rotation, string, error) {
 		if r.To == in.To && r.Current == in.To {
-			return r, "", api.Refuse("the nodes have already switched to client.%s: finish this rotation, and then start another one", in.To)
+			return r, "", rpc.Refuse("the nodes have already switched to client.%s: finish this rotation, and then start another one", in.To)
 		}
 		err := expect(r, in, phasePreparing, phaseCancelling)
 		r.Phase = phaseCancelling

@@ -4,14 +4,14 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // ownReport is part of a node's report while it has something to say about a rotation.
-var ownReport op.Field[*Report] = "CephKey"
+var ownReport api.Field[*Report] = "CephKey"
 
-func (n *node) addOwn(own *op.Own) {
+func (n *node) addOwn(own *api.Own) {
 	user, _ := n.user.Get()
 	if found := n.report(user); found.Problem != "" || len(found.OldMappings) > 0 {
 		ownReport.Set(&own.Extra, &found)
@@ -19,27 +19,27 @@ func (n *node) addOwn(own *op.Own) {
 }
 
 // Status is the rotation's part of a status.
-var Status = diagnosis.Feature{Problems: func(snapshot op.Snapshot, _ diagnosis.Status, problems *diagnosis.Problems) {
+var Status = diagnosis.Feature{Problems: func(snapshot api.Snapshot, _ diagnosis.Status, problems *diagnosis.Problems) {
 	problems.Report(diagnosis.RankAtRisk, failedSwitches(snapshot)...)
 	problems.Report(diagnosis.RankNotice, unfinished(snapshot)...)
 }}
 
 // doctorChecks returns the same findings as lines of `keepone doctor`.
-func doctorChecks(snapshot op.Snapshot) []op.Check {
+func doctorChecks(snapshot api.Snapshot) []api.Check {
 	const what = "Ceph key"
-	var checks []op.Check
+	var checks []api.Check
 	for _, finding := range failedSwitches(snapshot) {
 		problem := finding.Problem()
-		checks = append(checks, op.Check{Node: core.NodeName(finding.Subject.Name), What: what, Text: problem.Text + ": " + problem.Next})
+		checks = append(checks, api.Check{Node: core.NodeName(finding.Subject.Name), What: what, Text: problem.Text + ": " + problem.Next})
 	}
 	for _, finding := range unfinished(snapshot) {
 		problem := finding.Problem()
-		checks = append(checks, op.Check{What: what, OK: true, Note: true, Text: problem.Text + ": " + problem.Next})
+		checks = append(checks, api.Check{What: what, OK: true, Note: true, Text: problem.Text + ": " + problem.Next})
 	}
 	return checks
 }
 
-func failedSwitches(snapshot op.Snapshot) []diagnosis.Finding {
+func failedSwitches(snapshot api.Snapshot) []diagnosis.Finding {
 	r := load(&snapshot.State)
 	var findings []diagnosis.Finding
 	for _, name := range snapshot.State.NodeNames() {
@@ -58,7 +58,7 @@ func failedSwitches(snapshot op.Snapshot) []diagnosis.Finding {
 }
 
 // unfinished returns a finding while a rotation is in progress. No step of a rotation runs without an operator.
-func unfinished(snapshot op.Snapshot) []diagnosis.Finding {
+func unfinished(snapshot api.Snapshot) []diagnosis.Finding {
 	r := load(&snapshot.State)
 	finding := diagnosis.Finding{
 		Kind: "ceph-key-rotation", Subject: diagnosis.AboutCluster(), Title: diagnosis.Complete("the rotation of the Ceph key is unfinished"),
@@ -79,7 +79,7 @@ func unfinished(snapshot op.Snapshot) []diagnosis.Finding {
 	return []diagnosis.Finding{finding}
 }
 
-func finishAdvice(snapshot op.Snapshot, r Rotation) string {
+func finishAdvice(snapshot api.Snapshot, r Rotation) string {
 	advice := ""
 	for _, name := range snapshot.State.NodeNames() {
 		found := ownReport.Of(snapshot.Facts.Own[name].Extra)

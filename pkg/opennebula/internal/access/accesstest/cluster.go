@@ -12,7 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
@@ -20,7 +21,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -34,7 +34,7 @@ func (c *Cluster) Request(t *testing.T, s *access.Daemon, kind core.RequestKind)
 		synctest.Wait() // work that the answer did not wait for still reads it
 		s.Cluster = c
 	}()
-	answer, err := s.Do(t.Context(), Root, op.Request{Kind: kind, Node: "n3"}, requeststest.Ignore)
+	answer, err := s.Do(t.Context(), Root, api.Request{Kind: kind, Node: "n3"}, requeststest.Ignore)
 	if err != nil || answer.State != core.RequestDone {
 		t.Errorf("%s: %+v, %v", kind, answer, err)
 	}
@@ -108,7 +108,7 @@ func Fenced(s *core.State, name core.NodeName, now core.Time) {
 }
 
 // Facts returns what the leader n3 sees.
-func (c *Cluster) Facts(context.Context) op.Facts {
+func (c *Cluster) Facts(context.Context) api.Facts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	view := core.View{Settled: true, Self: "n3", Voters: []core.NodeName{"n1", "n2", "n3"}, Nodes: map[core.NodeName]core.NodeView{}}
@@ -122,7 +122,7 @@ func (c *Cluster) Facts(context.Context) op.Facts {
 	n2 := view.Nodes["n2"]
 	n2.Report = &core.Report{Uplinks: map[core.ServiceName]core.Uplink{"one": {Problem: c.Lost, For: time.Hour}}}
 	view.Nodes["n2"] = n2
-	return op.Facts{Quorum: true, Leader: "n3", View: view, Now: c.Now(), At: time.Now()}
+	return api.Facts{Quorum: true, Leader: "n3", View: view, Now: c.Now(), At: time.Now()}
 }
 
 // NewDaemon returns the daemon of n2, its cluster, and OpenNebula with the hosts n1, n2 and n3. It has to
@@ -182,7 +182,7 @@ func (c *Cluster) SetLive(node core.NodeName, live core.Liveness) {
 }
 
 // Root is a caller who may change everything.
-var Root = requests.Caller{Name: "root", Access: api.AccessChange}
+var Root = requests.Caller{Name: "root", Access: rpc.AccessChange}
 
 // ChangeService changes the front-end and its grant. A State that was read before stays as it is.
 func (c *Cluster) ChangeService(change func(*core.Service)) {
@@ -222,9 +222,9 @@ func (c *Cluster) StopService() {
 }
 
 // ChangeFacts changes what the leader tells a server from now on.
-func ChangeFacts(s *access.Daemon, change func(*op.Facts)) {
+func ChangeFacts(s *access.Daemon, change func(*api.Facts)) {
 	facts := s.Facts
-	s.Facts = func(ctx context.Context) op.Facts {
+	s.Facts = func(ctx context.Context) api.Facts {
 		seen := facts(ctx)
 		change(&seen)
 		return seen
@@ -232,7 +232,7 @@ func ChangeFacts(s *access.Daemon, change func(*op.Facts)) {
 }
 
 // LoseQuorum makes the leader report that it has no quorum.
-func LoseQuorum(s *access.Daemon) { ChangeFacts(s, func(facts *op.Facts) { facts.Quorum = false }) }
+func LoseQuorum(s *access.Daemon) { ChangeFacts(s, func(facts *api.Facts) { facts.Quorum = false }) }
 
 // PutRow commits a row of a table.
 func PutRow[T any](t *testing.T, s *access.Daemon, into table.Table[T], key string, value T) {

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -41,10 +41,10 @@ func NewLed(t *testing.T, level int) *Led {
 func (l *Led) DaemonOf(node core.NodeName, off bool, power error) *access.Daemon {
 	return &access.Daemon{Server: &requests.Server{
 		Node: node, Cluster: l, Token: func() string { return fmt.Sprint(l.Tokens.Add(1)) },
-		Facts: func(context.Context) op.Facts {
+		Facts: func(context.Context) api.Facts {
 			l.Lock()
 			defer l.Unlock()
-			return op.Facts{View: l.View(), Quorum: !l.NoLeader}
+			return api.Facts{View: l.View(), Quorum: !l.NoLeader}
 		}, Go: func(f func(context.Context)) { l.running.Go(func() { f(l.daemon) }) },
 	}, IsOff: func(context.Context, core.NodeName) (bool, error) { return off, power }, FrontEnds: l.frontEnds}
 }

@@ -17,11 +17,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
@@ -39,7 +39,7 @@ type World struct {
 	Away    bool      // no daemon
 	Back    time.Time // no daemon until then
 	Health  pacemaker.Health
-	Claim   func(ctx context.Context, c pacemaker.Claim, send func(op.Progress)) (pacemaker.Claimed, error)
+	Claim   func(ctx context.Context, c pacemaker.Claim, send func(api.Progress)) (pacemaker.Claimed, error)
 	Probed  pacemaker.Probed
 	NoProbe error
 
@@ -49,7 +49,7 @@ type World struct {
 
 	mu   sync.Mutex
 	did  []string
-	real *api.Local
+	real *rpc.Local
 }
 
 // New returns a healthy node on which service one does not run.
@@ -68,10 +68,10 @@ func New(t *testing.T) *World {
 // Serve puts the daemon behind a real socket for the rest of the test.
 func (w *World) Serve(t *testing.T) {
 	t.Helper()
-	w.real = api.NewLocal(slog.New(slog.DiscardHandler))
+	w.real = rpc.NewLocal(slog.New(slog.DiscardHandler))
 	for _, method := range []string{pacemaker.MethodClaim, pacemaker.MethodWake, pacemaker.MethodHealth, pacemaker.MethodProbe, pacemaker.MethodPublish} {
-		w.real.Handle(method, api.AccessChange, func(ctx context.Context, _ api.Caller, body json.RawMessage, send func(any) error) (any, error) {
-			return w.serve(ctx, method, body, func(p op.Progress) { _ = send(p) })
+		w.real.Handle(method, rpc.AccessChange, func(ctx context.Context, _ rpc.Caller, body json.RawMessage, send func(any) error) (any, error) {
+			return w.serve(ctx, method, body, func(p api.Progress) { _ = send(p) })
 		})
 	}
 	if err := w.real.Listen(w.socket()); err != nil {
@@ -202,13 +202,13 @@ type daemon struct{ w *World }
 // Call encodes request and response as JSON, as the socket would.
 func (d daemon) Call(ctx context.Context, method string, req any, onLine func(json.RawMessage), resp any) error {
 	if d.w.Away || time.Now().Before(d.w.Back) {
-		return fmt.Errorf("open socket: %w: %w", api.ErrNoDaemon, fs.ErrNotExist)
+		return fmt.Errorf("open socket: %w: %w", rpc.ErrNoDaemon, fs.ErrNotExist)
 	}
 	body, err := format1.Marshal(req)
 	if err != nil {
 		return err
 	}
-	answer, err := d.w.serve(ctx, method, body, func(p op.Progress) {
+	answer, err := d.w.serve(ctx, method, body, func(p api.Progress) {
 		text, err := json.Marshal(p)
 		if err == nil && onLine != nil {
 			onLine(text)
@@ -224,7 +224,7 @@ func (d daemon) Call(ctx context.Context, method string, req any, onLine func(js
 	return json.Unmarshal(text, resp)
 }
 
-func (w *World) serve(ctx context.Context, method string, body json.RawMessage, send func(op.Progress)) (any, error) {
+func (w *World) serve(ctx context.Context, method string, body json.RawMessage, send func(api.Progress)) (any, error) {
 	switch method {
 	case pacemaker.MethodHealth:
 		return w.Health, nil
@@ -248,7 +248,7 @@ func (w *World) serve(ctx context.Context, method string, body json.RawMessage, 
 		w.note("claim %s %q", c.Service, c.Stage)
 		return w.Claim(ctx, c, send)
 	}
-	return nil, api.Refuse("unknown method %s", method)
+	return nil, rpc.Refuse("unknown method %s", method)
 }
 
 type attributes struct{ w *World }
