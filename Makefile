@@ -10,7 +10,7 @@ TOOL := go tool -modfile=tools/go.mod
 COMMIT := $(or $(shell git rev-parse HEAD 2>/dev/null | cut -c1-8),unknown)
 LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMMIT)
 # The packages that bind Ceph or LXC. Their files have the build constraint cgo.
-BOUND := ./pkg/storage/rbd ./pkg/driver/lxc ./pkg/volume/helper ./cmd/keeponed
+BOUND := ./pkg/storage/rbd ./pkg/driver/lxc ./pkg/volume/jobs ./cmd/keeponed
 PURE = $(shell CGO_ENABLED=0 go list ./...)
 GO_TEST ?= go test
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.

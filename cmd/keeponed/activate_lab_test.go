@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -27,7 +27,7 @@ func median(d []time.Duration) time.Duration {
 // one.
 func TestActivate(t *testing.T) {
 	v, n := newVolume(t), newNode(t)
-	took := map[worker.Step][]time.Duration{}
+	took := map[helper.Step][]time.Duration{}
 	for epoch := 1; epoch <= 7; epoch++ {
 		plan := n.plan(v, core.Epoch(epoch))
 		begin := time.Now()
@@ -36,7 +36,7 @@ func TestActivate(t *testing.T) {
 		for step, p := range done.steps {
 			took[step] = append(took[step], p.Took)
 		}
-		mounted := done.steps[worker.StepMapped]
+		mounted := done.steps[helper.StepMapped]
 		if !strings.HasPrefix(mounted.Device, "/dev/loop") || !strings.HasPrefix(mounted.Address, "127.0.0.1:0/") {
 			t.Errorf("mapped: %+v", mounted)
 		}
@@ -78,10 +78,10 @@ func TestRestartInPlace(t *testing.T) {
 		t.Fatalf("stop container: %+v", result)
 	}
 	second := mustActivate(t, plan)
-	if second.steps[worker.StepStarted].InitPID == first.steps[worker.StepStarted].InitPID {
+	if second.steps[helper.StepStarted].InitPID == first.steps[helper.StepStarted].InitPID {
 		t.Error("the same init")
 	}
-	if _, ok := second.steps[worker.StepMapped]; ok {
+	if _, ok := second.steps[helper.StepMapped]; ok {
 		t.Error("the restart mapped the volume again")
 	}
 	mustVacate(t, n)
@@ -93,7 +93,7 @@ func TestStoppedHolder(t *testing.T) {
 	v, old, next := newVolume(t), newNode(t), newNode(t)
 	plan := old.plan(v, 1)
 	was := mustActivate(t, plan)
-	address := was.steps[worker.StepMapped].Address
+	address := was.steps[helper.StepMapped].Address
 	file, err := os.Create(filepath.Join(plan.Volume.Mount, "records"))
 	if err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestStoppedHolder(t *testing.T) {
 	signalCgroup(t, filepath.Dir(plan.Cgroup), unix.SIGSTOP)
 
 	c := control(t, "ha")
-	cut, err := request(t, c, worker.Request{Limit: 10 * time.Second, CutOff: &storage.CutOff{Volume: v, Epoch: 2, Addresses: []string{address}}})
+	cut, err := request(t, c, helper.Request{Limit: 10 * time.Second, CutOff: &storage.CutOff{Volume: v, Epoch: 2, Addresses: []string{address}}})
 	if err != nil || len(cut.CutOff.Watchers) != 0 || len(cut.CutOff.Blocklisted) != 1 {
 		t.Fatalf("cut off: %+v, %v", cut.CutOff, err)
 	}
@@ -167,13 +167,13 @@ func TestPausedBeforeLock(t *testing.T) {
 	if err := cluster.Signal(unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	helper, err := helpers(t).Start(t.Context(), n.plan(v, 1))
+	child, err := helpers(t).Start(t.Context(), n.plan(v, 1))
 	if err != nil {
 		_ = cluster.Signal(unix.SIGCONT)
 		t.Fatal(err)
 	}
 	waitFor(t, "a mapper", func() bool { return mappers(n) != "" })
-	helper.Kill()
+	child.Kill()
 	if err := release.WriteTombstone(n.run, "svc", 1, 1, "test"); err != nil {
 		t.Error(err)
 	}
@@ -181,7 +181,7 @@ func TestPausedBeforeLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitFor(t, "the mapper's end", func() bool { return mappers(n) == "" })
-	seen, err := request(t, control(t, "ha"), worker.Request{Limit: 10 * time.Second, Inspect: &worker.Inspect{Volume: v}})
+	seen, err := request(t, control(t, "ha"), helper.Request{Limit: 10 * time.Second, Inspect: &helper.Inspect{Volume: v}})
 	if err != nil || len(seen.Image.Owners) != 0 || len(seen.Image.Watchers) != 0 {
 		t.Errorf("image: %+v, %v", seen.Image, err)
 	}

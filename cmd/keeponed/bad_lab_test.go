@@ -15,8 +15,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph/cephtest"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -49,61 +49,61 @@ func TestBad(t *testing.T) {
 		name   string
 		code   fault.Code
 		words  string
-		change func(t *testing.T, n *node, plan *worker.Plan)
+		change func(t *testing.T, n *node, plan *helper.Plan)
 	}{
-		{"image missing", fault.CodeImageMissing, "keepone volume create", func(_ *testing.T, _ *node, p *worker.Plan) {
+		{"image missing", fault.CodeImageMissing, "keepone volume create", func(_ *testing.T, _ *node, p *helper.Plan) {
 			p.Volume.Spec.Image = "none"
 		}},
-		{"image of size 0", fault.CodeImageEmpty, "size 0", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"image of size 0", fault.CodeImageEmpty, "size 0", func(t *testing.T, _ *node, p *helper.Plan) {
 			p.Volume.Spec.Image = "empty"
 			rbdTool(t, "create", "--size", "0", "rbd/empty")
 		}},
-		{"half made", fault.CodeImageUnfinished, "is incomplete", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"half made", fault.CodeImageUnfinished, "is incomplete", func(t *testing.T, _ *node, _ *helper.Plan) {
 			rbdTool(t, "image-meta", "set", path, "keepone.making", "yesterday")
 			t.Cleanup(func() { rbdTool(t, "image-meta", "remove", path, "keepone.making") })
 		}},
-		{"no file system", fault.CodeFileSystem, "has no file system", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"no file system", fault.CodeFileSystem, "has no file system", func(t *testing.T, _ *node, p *helper.Plan) {
 			p.Volume.Spec.Image = "blank"
 			rbdTool(t, "create", "--size", "32M", "rbd/blank")
 		}},
-		{"keyring missing", fault.CodeCephConfig, "/no/keyring", func(_ *testing.T, _ *node, p *worker.Plan) {
+		{"keyring missing", fault.CodeCephConfig, "/no/keyring", func(_ *testing.T, _ *node, p *helper.Plan) {
 			p.Volume.Ceph.Keyring = "/no/keyring"
 		}},
-		{"keyring empty", fault.CodeCephConfig, "keyring is empty", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"keyring empty", fault.CodeCephConfig, "keyring is empty", func(t *testing.T, _ *node, p *helper.Plan) {
 			p.Volume.Ceph.Keyring = keyringOf(t, "")
 		}},
-		{"keyring with a byte-order mark", fault.CodeCephConfig, "keyring:1: it begins with a byte-order mark", func(t *testing.T, _ *node, p *worker.Plan) {
+		{"keyring with a byte-order mark", fault.CodeCephConfig, "keyring:1: it begins with a byte-order mark", func(t *testing.T, _ *node, p *helper.Plan) {
 			p.Volume.Ceph.Keyring = keyringOf(t, "\ufeff[client.ha]\n")
 		}},
-		{"epoch ahead", fault.CodeEpochAhead, "carries epoch 9", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"epoch ahead", fault.CodeEpochAhead, "carries epoch 9", func(t *testing.T, _ *node, _ *helper.Plan) {
 			rbdTool(t, "image-meta", "set", path, "keepone.epoch", "9")
 			t.Cleanup(func() { rbdTool(t, "image-meta", "remove", path, "keepone.epoch") })
 		}},
-		{"unsafe setting", fault.CodeCephConfig, "rbd_blocklist_on_break_lock", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"unsafe setting", fault.CodeCephConfig, "rbd_blocklist_on_break_lock", func(t *testing.T, _ *node, _ *helper.Plan) {
 			rbdTool(t, "image-meta", "set", path, "conf_rbd_blocklist_on_break_lock", "false")
 			t.Cleanup(func() { rbdTool(t, "image-meta", "remove", path, "conf_rbd_blocklist_on_break_lock") })
 		}},
-		{"locked by a stranger", fault.CodeImageStranger, "127.0.0.1:0/", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"locked by a stranger", fault.CodeImageStranger, "127.0.0.1:0/", func(t *testing.T, _ *node, _ *helper.Plan) {
 			other := newNode(t)
 			mustActivate(t, other.plan(good, 1))
 			t.Cleanup(func() { mustVacate(t, other) })
 		}},
-		{"no lease", fault.CodeLease, "no valid lease", func(_ *testing.T, n *node, _ *worker.Plan) {
+		{"no lease", fault.CodeLease, "no valid lease", func(_ *testing.T, n *node, _ *helper.Plan) {
 			n.leases.Store(false)
 		}},
-		{"tombstone", fault.CodeTombstone, "by hand", func(t *testing.T, n *node, _ *worker.Plan) {
+		{"tombstone", fault.CodeTombstone, "by hand", func(t *testing.T, n *node, _ *helper.Plan) {
 			if err := release.WriteTombstone(n.run, "svc", 1, 1, "by hand"); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"another activation", fault.CodeBusy, "in progress", func(t *testing.T, n *node, _ *worker.Plan) {
+		{"another activation", fault.CodeBusy, "in progress", func(t *testing.T, n *node, _ *helper.Plan) {
 			unlock, err := release.Lock(t.Context(), n.run, "svc")
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(unlock)
 		}},
-		{"bridge missing", fault.CodeContainerStart, "nobridge", func(_ *testing.T, _ *node, p *worker.Plan) {
+		{"bridge missing", fault.CodeContainerStart, "nobridge", func(_ *testing.T, _ *node, p *helper.Plan) {
 			p.Container.Network.Bridge, p.Container.Link = "nobridge", "ko-svc"
 		}},
 	} {
@@ -130,15 +130,15 @@ func TestBad(t *testing.T) {
 func TestLeaseEndsOnTheWay(t *testing.T) {
 	n := newNode(t)
 	plan := n.plan(newVolume(t), 1)
-	done := activateHere(t, plan, func(p worker.Progress) {
-		if p.Step == worker.StepMapped {
+	done := activateHere(t, plan, func(p helper.Progress) {
+		if p.Step == helper.StepMapped {
 			n.leases.Store(false)
 		}
 	})
 	if done.failure == nil || done.failure.Code != fault.CodeLease {
 		t.Errorf("failure %+v", done.failure)
 	}
-	if _, ok := done.steps[worker.StepMounted]; ok {
+	if _, ok := done.steps[helper.StepMounted]; ok {
 		t.Error("it mounted without a lease")
 	}
 	wantNothing(t, n)
@@ -248,7 +248,7 @@ func wantCode(t *testing.T, err error, want fault.Code) {
 // limit, and a helper with a hanging call ends. When Ceph is back, requests succeed again.
 func TestControlCephAway(t *testing.T) {
 	v, c := newVolume(t), control(t, "ha")
-	look := worker.Request{Limit: time.Second, Inspect: &worker.Inspect{Volume: v}}
+	look := helper.Request{Limit: time.Second, Inspect: &helper.Inspect{Volume: v}}
 	if _, err := request(t, c, look); err != nil {
 		t.Fatal(err)
 	}
@@ -258,7 +258,7 @@ func TestControlCephAway(t *testing.T) {
 	for range 2 {
 		begin := time.Now()
 		_, err := request(t, c, look)
-		if !errors.Is(err, worker.ErrControl) { // the helper was ending
+		if !errors.Is(err, helper.ErrControl) { // the helper was ending
 			wantCode(t, err, fault.CodeCephAway)
 		}
 		if took := time.Since(begin); took > 2*time.Second {
@@ -276,14 +276,14 @@ func TestControlCephAway(t *testing.T) {
 
 func TestControlCheck(t *testing.T) {
 	v := newVolume(t)
-	check := worker.Request{Limit: 10 * time.Second, Check: &worker.Check{Volume: v}}
+	check := helper.Request{Limit: 10 * time.Second, Check: &helper.Check{Volume: v}}
 	got, err := request(t, control(t, "ha"), check)
 	if err != nil || got.Checked == nil {
 		t.Errorf("check: %+v, %v", got.Checked, err)
 	}
 	_, err = request(t, control(t, "weak"), check)
 	wantCode(t, err, fault.CodeNoCap)
-	cut := worker.Request{Limit: 10 * time.Second, CutOff: &storage.CutOff{
+	cut := helper.Request{Limit: 10 * time.Second, CutOff: &storage.CutOff{
 		Volume: core.VolumeSpec{Pool: cephtest.Pool, Image: v.Image}, Epoch: 1, Addresses: []string{"192.0.2.9:0/9"},
 	}}
 	_, err = request(t, control(t, "weak"), cut)

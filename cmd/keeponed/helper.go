@@ -14,27 +14,27 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
-	"github.com/keepone-ha/keepone/pkg/volume/helper"
+	"github.com/keepone-ha/keepone/pkg/volume/jobs"
 )
 
 var errHelper = errors.New("usage: keeponed helper NAME: started by the daemon, not by hand")
 
 // helperSets lists the helper processes that start and fence services, and those of each feature.
-var helperSets = []map[string]worker.Helper{
+var helperSets = []map[string]helper.Helper{
 	{
-		"activate":  {Run: worker.WithoutArguments(helperActivate), Inherited: true},
-		"map":       {Run: worker.WithoutArguments(helperMap)},
-		"rollback":  {Run: worker.WithoutArguments(helperRollback)},
+		"activate":  {Run: helper.WithoutArguments(helperActivate), Inherited: true},
+		"map":       {Run: helper.WithoutArguments(helperMap)},
+		"rollback":  {Run: helper.WithoutArguments(helperRollback)},
 		"blocklist": {Run: helperBlocklist},
 		"exec":      {Run: helperExec, Inherited: true},
 	},
 	{activate.ReadAheadHelper: {Run: activate.HelpReadAhead}},
 	{"restore-monitors": {Run: helperRestoreMonitors}},
-	helper.Helpers,
-	{frontend.LocksHelper: {Run: worker.WithoutArguments(helperLocks)}},
-	{frontend.FenceHelper: {Run: worker.WithoutArguments(helperStorageFence)}},
+	jobs.Helpers,
+	{frontend.LocksHelper: {Run: helper.WithoutArguments(helperLocks)}},
+	{frontend.FenceHelper: {Run: helper.WithoutArguments(helperStorageFence)}},
 }
 
 // runHelper runs one of the helper processes, which call Ceph and LXC for the daemon, so that the
@@ -43,7 +43,7 @@ func runHelper(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	if len(args) == 0 {
 		return errHelper
 	}
-	// The kernel named the process after its path: exe, for worker.Self.
+	// The kernel named the process after its path: exe, for helper.Self.
 	_ = os.WriteFile("/proc/self/comm", []byte("keeponed"), 0o600)
 	for _, byName := range helperSets {
 		if h, known := byName[args[0]]; known {

@@ -10,26 +10,26 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc"
 	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/sshgate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
 
 // helperActivate executes one Plan. It reports a failure to the caller as a line, and not as an error of the process.
 func helperActivate(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	in := bufio.NewReader(stdin)
-	var plan worker.Plan
-	if err := worker.ReadOrder(in, &plan); err != nil {
+	var plan helper.Plan
+	if err := helper.ReadOrder(in, &plan); err != nil {
 		return err
 	}
 	_ = activate.Run(ctx, plan, activate.Parts{
 		Records:   activate.RunDir(plan.Run),
 		Lease:     guardLease{plan.Run},
-		Mapper:    activate.Spawner{Binary: worker.Self},
+		Mapper:    activate.Spawner{Binary: helper.Self},
 		Disk:      activate.KernelDisk{},
 		Container: &containers{},
 		Caller:    activate.NewStream(in, stdout),
@@ -39,7 +39,7 @@ func helperActivate(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 
 type containers struct{ readAhead *activate.ReadAhead }
 
-func (c *containers) Start(ctx context.Context, plan worker.Plan) (init release.Process, haltSignal int, err error) {
+func (c *containers) Start(ctx context.Context, plan helper.Plan) (init release.Process, haltSignal int, err error) {
 	// The last container's link may still exist: the kernel removes a dead network namespace later.
 	if err := netif.Remove(plan.Container.Link); err != nil {
 		return init, 0, err
@@ -49,7 +49,7 @@ func (c *containers) Start(ctx context.Context, plan worker.Plan) (init release.
 			return init, 0, fmt.Errorf("keep OpenNebula from logging in to its hosts after a rollback or restore: %w", err)
 		}
 	}
-	c.readAhead, err = activate.StartReadAhead(worker.Self, plan)
+	c.readAhead, err = activate.StartReadAhead(helper.Self, plan)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "the container's files are not read ahead:", err)
 	}

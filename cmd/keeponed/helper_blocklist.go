@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
@@ -38,12 +38,12 @@ func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, 
 	if err := flags.Parse(args); err != nil {
 		return fmt.Errorf("%w: %w", errHelper, err)
 	}
-	requests, answers := make(chan worker.Request), make(chan worker.Response, 1)
+	requests, answers := make(chan helper.Request), make(chan helper.Response, 1)
 	defer close(requests)
 	go (&controller{ceph: ceph, tended: lun.Tended{}}).serve(requests, answers) // returns with requests, or hangs in Ceph until the process exits
 	lines, out := json.NewDecoder(bufio.NewReader(stdin)), json.NewEncoder(stdout)
 	for {
-		var r worker.Request
+		var r helper.Request
 		switch err := lines.Decode(&r); {
 		case errors.Is(err, io.EOF):
 			return nil
@@ -61,13 +61,13 @@ func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, 
 }
 
 // dispatch passes a request to the controller and returns its response. It returns errHung after the request's timeout.
-func dispatch(r worker.Request, requests chan<- worker.Request, answers <-chan worker.Response) (worker.Response, error) {
+func dispatch(r helper.Request, requests chan<- helper.Request, answers <-chan helper.Response) (helper.Response, error) {
 	if r.Limit <= 0 {
 		r.Limit = requestTimeout
 	}
 	timer := time.NewTimer(r.Limit)
 	defer timer.Stop()
-	away := worker.Response{ID: r.ID, Failure: &fault.Failure{
+	away := helper.Response{ID: r.ID, Failure: &fault.Failure{
 		Code: fault.CodeCephAway, Message: fmt.Sprintf("Ceph did not respond within %v: check `ceph status`", r.Limit),
 	}}
 	if volume := volumeOf(r); volume.LUN != "" {
@@ -93,9 +93,9 @@ type controller struct {
 	tended lun.Tended
 }
 
-func (c *controller) serve(requests <-chan worker.Request, answers chan<- worker.Response) {
+func (c *controller) serve(requests <-chan helper.Request, answers chan<- helper.Response) {
 	for r := range requests {
-		answer := worker.Response{ID: r.ID}
+		answer := helper.Response{ID: r.ID}
 		if err := c.handle(r, &answer); err != nil {
 			answer.Failure = fault.AsFailure(err)
 			c.dropIfBroken(answer.Failure.Code)
@@ -133,7 +133,7 @@ func (c *controller) dropIfBroken(code fault.Code) {
 	}
 }
 
-func (c *controller) handle(r worker.Request, answer *worker.Response) (err error) {
+func (c *controller) handle(r helper.Request, answer *helper.Response) (err error) {
 	if volumeOf(r).LUN != "" {
 		return c.handleLUN(r, answer)
 	}
@@ -167,7 +167,7 @@ func (c *controller) handle(r worker.Request, answer *worker.Response) (err erro
 	return err
 }
 
-func (c *controller) inspect(ctx context.Context, request worker.Inspect) (*storage.Image, error) {
+func (c *controller) inspect(ctx context.Context, request helper.Inspect) (*storage.Image, error) {
 	if request.AsNewClient {
 		if err := c.conn.Barrier(ctx); err != nil {
 			return nil, err

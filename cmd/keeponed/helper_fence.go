@@ -10,7 +10,7 @@ import (
 	"io"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 )
@@ -18,7 +18,7 @@ import (
 // helperStorageFence executes one frontend.FenceJob. The daemon kills it if it hangs.
 func helperStorageFence(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	var job frontend.FenceJob
-	if err := worker.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
+	if err := helper.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithDeadline(ctx, job.Deadline)

@@ -22,8 +22,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxctest"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph/cephtest"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -94,27 +94,27 @@ func (n *node) guard(socket *net.UnixConn) {
 	}
 }
 
-func (n *node) plan(spec core.VolumeSpec, epoch core.Epoch) worker.Plan {
+func (n *node) plan(spec core.VolumeSpec, epoch core.Epoch) helper.Plan {
 	const name = "svc"
-	return worker.Plan{
+	return helper.Plan{
 		Run: n.run, Service: name, Epoch: epoch, BootID: "boot/1", Attempt: 1,
 		Volume: storage.Volume{
 			Ceph: cluster.Client("ha"), Spec: spec, Mount: filepath.Join(n.volumes, name), RunDir: release.Dir(n.run, name),
 		},
-		Takeover:  worker.Takeover{Epoch: epoch},
-		Container: worker.Container{Name: name},
+		Takeover:  helper.Takeover{Epoch: epoch},
+		Container: helper.Container{Name: name},
 		Cgroup:    filepath.Join(n.cgroup, name, "run"), MapCgroup: filepath.Join(n.cgroup, name, "map"),
 		Limit: 20 * time.Second, StopLimit: time.Second,
 	}
 }
 
-func helpers(t *testing.T) worker.Helpers {
+func helpers(t *testing.T) helper.Helpers {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return worker.Helpers{Binary: self, Log: os.Stderr}
+	return helper.Helpers{Binary: self, Log: os.Stderr}
 }
 
 var images atomic.Int64
@@ -144,20 +144,20 @@ func makeVolume(t *testing.T, v core.VolumeSpec, size uint64, from string) error
 
 // activation is the result of one activation.
 type activation struct {
-	steps   map[worker.Step]worker.Progress
+	steps   map[helper.Step]helper.Progress
 	failure *fault.Failure
 }
 
 // activateHere runs the helper to its end. each, if not nil, is called at each step before the helper
 // may continue.
-func activateHere(t *testing.T, plan worker.Plan, each func(worker.Progress)) activation {
+func activateHere(t *testing.T, plan helper.Plan, each func(helper.Progress)) activation {
 	t.Helper()
-	helper, err := helpers(t).Start(t.Context(), plan)
+	child, err := helpers(t).Start(t.Context(), plan)
 	if err != nil {
 		t.Fatal(err)
 	}
-	done := activation{steps: map[worker.Step]worker.Progress{}}
-	for p := range helper.Progress() {
+	done := activation{steps: map[helper.Step]helper.Progress{}}
+	for p := range child.Progress() {
 		done.steps[p.Step] = p
 		if p.Failure != nil {
 			done.failure = p.Failure
@@ -165,8 +165,8 @@ func activateHere(t *testing.T, plan worker.Plan, each func(worker.Progress)) ac
 		if each != nil {
 			each(p)
 		}
-		if p.Step == worker.StepMapped {
-			if err := helper.Go(); err != nil {
+		if p.Step == helper.StepMapped {
+			if err := child.Go(); err != nil {
 				t.Error(err)
 			}
 		}
@@ -174,10 +174,10 @@ func activateHere(t *testing.T, plan worker.Plan, each func(worker.Progress)) ac
 	return done
 }
 
-func mustActivate(t *testing.T, plan worker.Plan) activation {
+func mustActivate(t *testing.T, plan helper.Plan) activation {
 	t.Helper()
 	done := activateHere(t, plan, nil)
-	if done.failure != nil || done.steps[worker.StepStarted].InitPID == 0 {
+	if done.failure != nil || done.steps[helper.StepStarted].InitPID == 0 {
 		log, _ := os.ReadFile(filepath.Join(plan.Volume.RunDir, "mapper.log"))
 		t.Fatalf("activation: %+v %+v; %s", done.failure, done.steps, log)
 	}
@@ -246,14 +246,14 @@ func signalCgroup(t *testing.T, path string, sig unix.Signal) {
 	}
 }
 
-func control(t *testing.T, user string) *worker.Control {
+func control(t *testing.T, user string) *helper.Control {
 	t.Helper()
-	c := worker.NewControl(helpers(t), cluster.Client(user))
+	c := helper.NewControl(helpers(t), cluster.Client(user))
 	t.Cleanup(c.Close)
 	return c
 }
 
-func request(t *testing.T, c *worker.Control, r worker.Request) (worker.Response, error) {
+func request(t *testing.T, c *helper.Control, r helper.Request) (helper.Response, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

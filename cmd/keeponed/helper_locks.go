@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 )
@@ -20,7 +20,7 @@ import (
 // helperLocks executes one frontend.LocksJob. The daemon kills it if it hangs.
 func helperLocks(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	var job frontend.LocksJob
-	if err := worker.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
+	if err := helper.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
 		return err
 	}
 	done := frontend.LocksDone{Owners: map[string][]string{}}

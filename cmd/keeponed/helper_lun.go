@@ -10,8 +10,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
 	"github.com/keepone-ha/keepone/pkg/storage/rollback"
@@ -19,7 +19,7 @@ import (
 
 // holdLUN takes the LUN, and only then creates a device over it. thin is nil for a plain volume. The devices stay
 // only if use returns true.
-func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped, thin *lun.Thin) (keep bool, err error)) error {
+func holdLUN(ctx context.Context, plan helper.Plan, use func(held helper.Mapped, thin *lun.Thin) (keep bool, err error)) error {
 	u, err := lun.Open(ctx, plan.Volume.Spec)
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped,
 		return err
 	}
 	name := lun.DeviceName(release.DeviceMapperName(plan.Service, plan.Epoch))
-	held := worker.Mapped{Address: u.Key(plan.Epoch).String()}
+	held := helper.Mapped{Address: u.Key(plan.Epoch).String()}
 	var thin *lun.Thin
 	keep := false
 	held.Device, err = u.Attach(ctx, name, header.Size)
@@ -68,8 +68,8 @@ func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped,
 }
 
 // mapLUN leaves no process.
-func mapLUN(ctx context.Context, plan worker.Plan) (mapped worker.Mapped, err error) {
-	err = holdLUN(ctx, plan, func(held worker.Mapped, thin *lun.Thin) (_ bool, err error) {
+func mapLUN(ctx context.Context, plan helper.Plan) (mapped helper.Mapped, err error) {
+	err = holdLUN(ctx, plan, func(held helper.Mapped, thin *lun.Thin) (_ bool, err error) {
 		if thin != nil {
 			if err = rollback.Check(ctx, thin, plan.Rollback); err == nil {
 				held.Device, err = thin.Activate(ctx)
@@ -84,8 +84,8 @@ func mapLUN(ctx context.Context, plan worker.Plan) (mapped worker.Mapped, err er
 }
 
 // rollBackLUN executes the order in the LUN's first block. It leaves no device.
-func rollBackLUN(ctx context.Context, plan worker.Plan, approve func(address string) error) error {
-	return holdLUN(ctx, plan, func(held worker.Mapped, thin *lun.Thin) (bool, error) {
+func rollBackLUN(ctx context.Context, plan helper.Plan, approve func(address string) error) error {
+	return holdLUN(ctx, plan, func(held helper.Mapped, thin *lun.Thin) (bool, error) {
 		if err := approve(held.Address); err != nil || thin == nil {
 			return false, err
 		}
@@ -98,7 +98,7 @@ func rollBackLUN(ctx context.Context, plan worker.Plan, approve func(address str
 }
 
 // volumeOf returns the volume that a request is about, or the zero value.
-func volumeOf(r worker.Request) core.VolumeSpec {
+func volumeOf(r helper.Request) core.VolumeSpec {
 	switch {
 	case r.Inspect != nil:
 		return r.Inspect.Volume
@@ -111,7 +111,7 @@ func volumeOf(r worker.Request) core.VolumeSpec {
 }
 
 // handleLUN needs no Ceph.
-func (c *controller) handleLUN(r worker.Request, answer *worker.Response) error {
+func (c *controller) handleLUN(r helper.Request, answer *helper.Response) error {
 	ctx, cancel := context.WithTimeout(context.Background(), r.Limit)
 	defer cancel()
 	u, err := lun.Open(ctx, volumeOf(r))

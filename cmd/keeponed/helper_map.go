@@ -18,8 +18,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/imagefs"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
@@ -33,7 +33,7 @@ const unmountTimeout = 8 * time.Second
 
 // mapped is a volume that this process has mapped.
 type mapped struct {
-	plan   worker.Plan
+	plan   helper.Plan
 	holder *rbd.Holder
 	named  bool // the run directory has its record
 	// rollsBack is true if this process rolls the image back instead of mapping it.
@@ -45,8 +45,8 @@ type mapped struct {
 func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	in := bufio.NewReader(stdin)
-	var plan worker.Plan
-	if err := worker.ReadOrder(in, &plan); err != nil {
+	var plan helper.Plan
+	if err := helper.ReadOrder(in, &plan); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, plan.Limit)
@@ -79,7 +79,7 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 
 // kernelMapper returns the function that maps a volume whose device needs no process. It returns nil for
 // librbd, where this process serves the device.
-func kernelMapper(spec core.VolumeSpec) func(context.Context, worker.Plan) (worker.Mapped, error) {
+func kernelMapper(spec core.VolumeSpec) func(context.Context, helper.Plan) (helper.Mapped, error) {
 	switch {
 	case spec.LUN != "":
 		return mapLUN
@@ -89,7 +89,7 @@ func kernelMapper(spec core.VolumeSpec) func(context.Context, worker.Plan) (work
 	return nil
 }
 
-func say(stdout io.Writer, answer worker.Mapped) error {
+func say(stdout io.Writer, answer helper.Mapped) error {
 	if err := json.NewEncoder(stdout).Encode(answer); err != nil {
 		return fmt.Errorf("respond to the activation: %w", err)
 	}
@@ -112,10 +112,10 @@ func detach() error {
 }
 
 // mapUser maps through librbd, with a data client and FUSE. After a failure nothing of it is left.
-func mapUser(ctx context.Context, plan worker.Plan) (*mapped, worker.Mapped) {
+func mapUser(ctx context.Context, plan helper.Plan) (*mapped, helper.Mapped) {
 	m := &mapped{plan: plan}
 	err := m.acquire(ctx)
-	var answer worker.Mapped
+	var answer helper.Mapped
 	if err == nil {
 		answer, err = m.serve()
 	}
@@ -128,7 +128,7 @@ func mapUser(ctx context.Context, plan worker.Plan) (*mapped, worker.Mapped) {
 			failure.Message += "; " + err.Error()
 		}
 	}
-	return nil, worker.Mapped{Failure: failure}
+	return nil, helper.Mapped{Failure: failure}
 }
 
 // acquire checks the image, cuts off the old holder again, and takes the lock. That is the new
@@ -174,7 +174,7 @@ func (m *mapped) acquire(ctx context.Context) error {
 
 // prepare checks the image and cuts off the old holder. others are this process's own clients
 // besides the control connection.
-func prepare(ctx context.Context, control *rbd.Conn, plan worker.Plan, rollsBack bool, others ...string) error {
+func prepare(ctx context.Context, control *rbd.Conn, plan helper.Plan, rollsBack bool, others ...string) error {
 	spec := plan.Volume.Spec
 	img, err := control.Open(spec, others...)
 	if err != nil {
@@ -209,19 +209,19 @@ func (m *mapped) saveMapper(is release.Mapper) error {
 	return release.SaveMapper(m.plan.Run, m.plan.Service, is)
 }
 
-func (m *mapped) serve() (worker.Mapped, error) {
+func (m *mapped) serve() (helper.Mapped, error) {
 	var err error
 	if m.server, err = imagefs.Serve(release.FuseDir(m.plan.Run, m.plan.Service), m.holder); err != nil {
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	connection, err := m.server.Connection()
 	if err != nil {
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	if err := m.saveMapper(release.Mapper{Connection: connection}); err != nil {
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
-	answer := worker.Mapped{PID: os.Getpid(), Address: m.holder.Address(), File: m.server.Path(), Connection: connection}
+	answer := helper.Mapped{PID: os.Getpid(), Address: m.holder.Address(), File: m.server.Path(), Connection: connection}
 	if m.plan.Volume.Spec.Cache != (core.CacheSpec{}) {
 		answer.NoCache = "this node maps the image with librbd, and a cache needs krbd; `keepone doctor --all` shows why"
 	}

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // helperRollback rolls back the image of a Plan, as the image's metadata says. It takes the lock like a mapper and
@@ -27,8 +27,8 @@ import (
 func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	in := bufio.NewReader(stdin)
-	var plan worker.Plan
-	if err := worker.ReadOrder(in, &plan); err != nil {
+	var plan helper.Plan
+	if err := helper.ReadOrder(in, &plan); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -37,21 +37,21 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	approved := make(chan struct{})
 	go func() { // returns when the parent exits or closes the pipe
 		defer cancel()
-		var order worker.Go
-		if worker.ReadOrder(in, &order) == nil && order.Go {
+		var order helper.Go
+		if helper.ReadOrder(in, &order) == nil && order.Go {
 			close(approved)
 			_, _ = in.ReadByte()
 		}
 	}()
 	var mu sync.Mutex
 	lines := json.NewEncoder(stdout)
-	say := func(p worker.RollbackProgress) {
+	say := func(p helper.RollbackProgress) {
 		mu.Lock()
 		defer mu.Unlock()
 		_ = lines.Encode(p) // a missing parent cancels ctx
 	}
 	approve := func(address string) error {
-		say(worker.RollbackProgress{Address: address})
+		say(helper.RollbackProgress{Address: address})
 		select {
 		case <-approved:
 			return nil
@@ -65,7 +65,7 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	} else {
 		err = (&mapped{plan: plan, rollsBack: true}).rollBack(ctx, approve, say)
 	}
-	last := worker.RollbackProgress{Done: err == nil}
+	last := helper.RollbackProgress{Done: err == nil}
 	if err != nil {
 		last.Failure = fault.AsFailure(err)
 	}
@@ -73,7 +73,7 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	return nil
 }
 
-func (m *mapped) rollBack(ctx context.Context, approve func(address string) error, say func(worker.RollbackProgress)) (err error) {
+func (m *mapped) rollBack(ctx context.Context, approve func(address string) error, say func(helper.RollbackProgress)) (err error) {
 	defer func() {
 		if m.holder != nil {
 			err = errors.Join(err, m.end())
@@ -87,8 +87,8 @@ func (m *mapped) rollBack(ctx context.Context, approve func(address string) erro
 	if err := approve(m.holder.Address()); err != nil {
 		return err
 	}
-	said := progress{every: worker.RollbackReportEvery, say: func(percent int) {
-		say(worker.RollbackProgress{Percent: percent})
+	said := progress{every: helper.RollbackReportEvery, say: func(percent int) {
+		say(helper.RollbackProgress{Percent: percent})
 		_ = release.SaveRollback(m.plan.Run, m.plan.Service, percent) // an operator would see less
 	}}
 	note, err := m.holder.RollBack(ctx, said.reached)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph/cephtest"
 )
 
@@ -33,10 +33,10 @@ func TestInspectionAsNewClientNoticesOSDsThatAreMarkedDown(t *testing.T) {
 		}
 	}
 	volume := spec()
-	connection := worker.NewControl(helpers(t), own.Client("ha"))
+	connection := helper.NewControl(helpers(t), own.Client("ha"))
 	t.Cleanup(connection.Close)
 	inspect := func(asNewClient bool) error {
-		_, err := request(t, connection, worker.Request{Limit: 12 * time.Second, Inspect: &worker.Inspect{Volume: volume, AsNewClient: asNewClient}})
+		_, err := request(t, connection, helper.Request{Limit: 12 * time.Second, Inspect: &helper.Inspect{Volume: volume, AsNewClient: asNewClient}})
 		return err
 	}
 

@@ -25,8 +25,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/activate/activatetest"
 	"github.com/keepone-ha/keepone/pkg/node/agent/agenttest"
 	"github.com/keepone-ha/keepone/pkg/node/container"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestRealParts runs the tests of pkg/node/activate's fakes with librbd, the kernel's disks and LXC.
@@ -42,7 +42,7 @@ func TestRealParts(t *testing.T) {
 		}
 		t.Cleanup(func() { clearAway(t, plan) })
 		return activatetest.World{
-			Mapper: activate.Spawner{Binary: worker.Self}, Disk: activate.KernelDisk{}, Container: &containers{}, Plan: plan,
+			Mapper: activate.Spawner{Binary: helper.Self}, Disk: activate.KernelDisk{}, Container: &containers{}, Plan: plan,
 			Up: func() []string { return upHere(t, plan) },
 			Taken: func() {
 				other := newNode(t)
@@ -114,7 +114,7 @@ func TestRealNet(t *testing.T) {
 
 // upHere returns the parts of a plan that are up according to the kernel. The container must have
 // been started by this process.
-func upHere(t *testing.T, plan worker.Plan) []string {
+func upHere(t *testing.T, plan helper.Plan) []string {
 	t.Helper()
 	image := filepath.Join(release.FuseDir(plan.Run, plan.Service), "image")
 	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
@@ -145,7 +145,7 @@ func upHere(t *testing.T, plan worker.Plan) []string {
 	return up
 }
 
-func crashMapper(t *testing.T, plan worker.Plan) {
+func crashMapper(t *testing.T, plan helper.Plan) {
 	t.Helper()
 	mapper, err := release.LoadMapper(plan.Run, plan.Service)
 	if err == nil {
@@ -161,7 +161,7 @@ func crashMapper(t *testing.T, plan worker.Plan) {
 }
 
 // payloads returns the processes of the plan's container, which must be below the plan's cgroup.
-func payloads(plan worker.Plan) []int {
+func payloads(plan helper.Plan) []int {
 	payload := strings.TrimPrefix(plan.Cgroup, nstest.CgroupRoot) + "/lxc.payload"
 	var pids []int
 	groups, _ := filepath.Glob("/proc/[0-9]*/cgroup")
@@ -181,7 +181,7 @@ func payloads(plan worker.Plan) []int {
 
 // clearAway stops what a failed test left. A mounted volume without its mapper would prevent this
 // process from ending.
-func clearAway(t *testing.T, plan worker.Plan) {
+func clearAway(t *testing.T, plan helper.Plan) {
 	t.Helper()
 	for _, pid := range payloads(plan) {
 		_ = unix.Kill(pid, unix.SIGKILL)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 func cephTool(t *testing.T, args ...string) string {
@@ -44,7 +44,7 @@ func TestFailedStartsLeaveNoEntry(t *testing.T) {
 		if done.failure == nil || done.failure.Code != fault.CodeNoCap || !strings.Contains(done.failure.Message, "pool apart") {
 			t.Errorf("failure %+v", done.failure)
 		}
-		if mapped, ok := done.steps[worker.StepMapped]; ok {
+		if mapped, ok := done.steps[helper.StepMapped]; ok {
 			t.Errorf("a client was created, which the next holder would have to cut off: %s", mapped.Address)
 		}
 		wantNothing(t, n)

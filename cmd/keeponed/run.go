@@ -21,7 +21,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/sdnotify"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 // The exit codes of keeponed. docs/commands.md lists them. systemd restarts it after each of them.
@@ -91,7 +91,7 @@ func serve(ctx context.Context, file config.NodeFile, log *slog.Logger, stderr i
 	// each event, which costs as much as the work itself. System calls still run in parallel.
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(200) // a small heap: a collection costs more than the memory that it saves
-	a, err := app.New(app.Options{File: file, Binary: worker.Self, Log: log, Stderr: stderr, Turn: sdnotify.New(daemon.SdNotifyWatchdog)})
+	a, err := app.New(app.Options{File: file, Binary: helper.Self, Log: log, Stderr: stderr, Turn: sdnotify.New(daemon.SdNotifyWatchdog)})
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -195,7 +195,7 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 		return BackupDone{}, err
 	}
 	err = b.server.Jobs.BackUp(ctx, b.job, func(news BackupNews) error { return b.follow(ctx, news) })
-	if errors.Is(err, worker.ErrControl) && ctx.Err() == nil {
+	if errors.Is(err, helper.ErrControl) && ctx.Err() == nil {
 		b.cleanUp(ctx)
 	}
 	failure := fault.WithCode(err, fault.CodeBusy, fault.CodeBackupTarget)

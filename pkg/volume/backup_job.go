@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -62,36 +62,36 @@ type BackupGo struct {
 }
 
 // RunBackup runs a backup, passes each line to each, and returns the job's Failure. It returns
-// worker.ErrControl if the outcome is unknown. If each fails for a line with Take, the backup is canceled
+// helper.ErrControl if the outcome is unknown. If each fails for a line with Take, the backup is canceled
 // and RunBackup returns that error. Once the snapshot is taken, the backup outlives both ctx and this process.
-func RunBackup(ctx context.Context, h worker.Helpers, job BackupJob, each func(BackupNews) error) error {
-	helper, err := worker.StartJob[BackupNews](ctx, h, "backup", job)
+func RunBackup(ctx context.Context, h helper.Helpers, job BackupJob, each func(BackupNews) error) error {
+	child, err := helper.StartJob[BackupNews](ctx, h, "backup", job)
 	if err != nil {
 		return fmt.Errorf("start backup helper: %w", err)
 	}
-	defer helper.Leave()
+	defer child.Leave()
 	var snapshotErr error
-	err = helper.Wait(ctx, func(news BackupNews) worker.Outcome {
+	err = child.Wait(ctx, func(news BackupNews) helper.Outcome {
 		if snapshotErr != nil { // the helper only reports that its input was closed
-			return worker.Outcome{}
+			return helper.Outcome{}
 		}
 		err := each(news)
 		switch {
 		case news.Take == "":
 		case err != nil:
 			snapshotErr = err
-			helper.CloseInput()
+			child.CloseInput()
 		default:
-			_ = helper.Send(BackupGo{Taken: time.Now()}) // Wait notices if the helper has exited
+			_ = child.Send(BackupGo{Taken: time.Now()}) // Wait notices if the helper has exited
 		}
-		return worker.Outcome{Done: news.Done != nil || news.Prepared != nil || job.TidyOnly, Failure: news.Failure}
+		return helper.Outcome{Done: news.Done != nil || news.Prepared != nil || job.TidyOnly, Failure: news.Failure}
 	})
 	switch {
-	case errors.Is(err, worker.ErrInterrupted):
-		return fmt.Errorf("wait for the backup, which continues: %w: %w", worker.ErrControl, ctx.Err())
+	case errors.Is(err, helper.ErrInterrupted):
+		return fmt.Errorf("wait for the backup, which continues: %w: %w", helper.ErrControl, ctx.Err())
 	case snapshotErr != nil:
 		return snapshotErr
-	case errors.Is(err, worker.ErrControl):
+	case errors.Is(err, helper.ErrControl):
 		return fmt.Errorf("back up: %w", err)
 	}
 	return err

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -54,7 +54,7 @@ func (k *keyTest) helper(_ context.Context, job BackupJob, each func(BackupNews)
 	dir, err := open(job.Place.To, job.Place.Key)
 	switch {
 	case k.isCutOff:
-		return worker.ErrControl
+		return helper.ErrControl
 	case err != nil && !(errors.Is(err, backup.ErrNotEncrypted) && job.MayBePlain):
 		return &fault.Failure{Code: fault.CodeBackupTarget, Message: backup.Explain(job.Place.To, err)}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
@@ -64,12 +64,12 @@ func (s *Server) listBackups(ctx context.Context, _ requests.Caller, request Lis
 }
 
 // runList runs the helper that reads a destination, and kills it when ctx is done.
-func runList(ctx context.Context, h worker.Helpers, job ListJob) (BackupList, error) {
-	helper, err := worker.StartJob[ListResult](ctx, h, "backup-list", job)
+func runList(ctx context.Context, h helper.Helpers, job ListJob) (BackupList, error) {
+	child, err := helper.StartJob[ListResult](ctx, h, "backup-list", job)
 	if err != nil {
 		return BackupList{}, fmt.Errorf("start backup helper: %w", err)
 	}
-	defer helper.Kill()
-	result, err := helper.Next(ctx, func(r ListResult) worker.Outcome { return worker.Outcome{Done: true, Failure: r.Failure} })
+	defer child.Kill()
+	result, err := child.Next(ctx, func(r ListResult) helper.Outcome { return helper.Outcome{Done: true, Failure: r.Failure} })
 	return result.List, err
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -63,7 +63,7 @@ func TestBackupLeavesOneSnapshot(t *testing.T) {
 				return each(BackupNews{Remove: []string{"new"}})
 			}
 			_ = each(BackupNews{Take: "new", Remove: []string{"interrupted"}})
-			return worker.ErrControl
+			return helper.ErrControl
 		}},
 		{name: "no snapshot", left: "old", fail: errors.New("the image is busy"), text: "busy", helper: func(_ BackupJob, each func(BackupNews) error) error {
 			return each(BackupNews{Take: "new", Remove: []string{"interrupted"}})

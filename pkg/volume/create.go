@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -223,7 +223,7 @@ func (s *Server) runRecorded(ctx context.Context, service core.ServiceName, what
 	})
 	outcome := "done"
 	switch {
-	case errors.Is(err, worker.ErrControl):
+	case errors.Is(err, helper.ErrControl):
 		err = &rpc.Error{Code: rpc.CodeUnknown, Message: err.Error() + "; `keepone status` shows whether it was done"}
 		outcome = "outcome unknown: " + err.Error()
 	case err != nil:

@@ -9,8 +9,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
@@ -113,7 +113,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 		return grown, nil
 	case refusesGrowth(err):
 		return grown, rpc.Refuse("%v", err)
-	case errors.Is(err, worker.ErrControl):
+	case errors.Is(err, helper.ErrControl):
 		return grown, &rpc.Error{Code: rpc.CodeUnknown, Message: err.Error() + "; repeat the command, which completes what is left"}
 	}
 	return grown, fmt.Errorf("%w. Repeat the command, which completes what is left", err)

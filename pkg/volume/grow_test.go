@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -47,7 +47,7 @@ func TestGrowVolume(t *testing.T) {
 		{"smaller", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeImageLarger), "the reason", rpc.CodeRefused, ""},
 		{"no room", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeVolumeFull), "the reason", rpc.CodeRefused, ""},
 		{"Ceph away", held("n1"), GrowRequest{Size: 1}, failed(fault.CodeCephAway), "Repeat the command", rpc.CodeInternal, "not completed: the reason"},
-		{"helper killed", held("n1"), GrowRequest{Size: 1}, worker.ErrControl, "repeat the command", rpc.CodeUnknown, "not completed"},
+		{"helper killed", held("n1"), GrowRequest{Size: 1}, helper.ErrControl, "repeat the command", rpc.CodeUnknown, "not completed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

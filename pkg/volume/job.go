@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -101,34 +101,34 @@ type JobProgress struct {
 }
 
 // RunJob runs a volume job, passes each line to each, and returns the job's Failure. It returns
-// worker.ErrControl if the outcome is unknown, because the helper exited without a result or ctx was done
+// helper.ErrControl if the outcome is unknown, because the helper exited without a result or ctx was done
 // first. The job has its own timeout and outlives both ctx and this process, because an interruption
 // would leave an incomplete image.
-func RunJob(ctx context.Context, h worker.Helpers, job Job, each func(JobProgress)) error {
-	helper, err := worker.StartJob[JobProgress](ctx, h, "volume", job)
+func RunJob(ctx context.Context, h helper.Helpers, job Job, each func(JobProgress)) error {
+	child, err := helper.StartJob[JobProgress](ctx, h, "volume", job)
 	if err != nil {
 		return fmt.Errorf("start volume helper: %w", err)
 	}
-	defer helper.Leave()
+	defer child.Leave()
 	var denied error
-	err = helper.Wait(ctx, func(p JobProgress) worker.Outcome {
+	err = child.Wait(ctx, func(p JobProgress) helper.Outcome {
 		if p.Checked && job.BeforeChange != nil {
 			denied = job.BeforeChange(ctx)
 		}
 		if denied != nil {
-			helper.CloseInput()
+			child.CloseInput()
 		} else if p.Checked {
-			_ = helper.Send(JobGo{}) // Wait notices if the helper has exited
+			_ = child.Send(JobGo{}) // Wait notices if the helper has exited
 		}
 		each(p)
-		return worker.Outcome{Done: p.Done, Failure: p.Failure}
+		return helper.Outcome{Done: p.Done, Failure: p.Failure}
 	})
 	switch {
 	case denied != nil:
 		return denied
-	case errors.Is(err, worker.ErrInterrupted):
-		return fmt.Errorf("wait for the volume job, which continues: %w: %w", worker.ErrControl, ctx.Err())
-	case errors.Is(err, worker.ErrControl):
+	case errors.Is(err, helper.ErrInterrupted):
+		return fmt.Errorf("wait for the volume job, which continues: %w: %w", helper.ErrControl, ctx.Err())
+	case errors.Is(err, helper.ErrControl):
 		return fmt.Errorf("create volume: %w", err)
 	}
 	return err

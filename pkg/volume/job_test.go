@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 // TestMain makes the test program a helper process too.
@@ -57,9 +57,9 @@ func fakeVolume() {
 }
 
 func TestVolume(t *testing.T) {
-	h := worker.Helpers{Binary: os.Args[0], Log: os.Stderr}
+	h := helper.Helpers{Binary: os.Args[0], Log: os.Stderr}
 	isFailure := func(err error) bool { var f *fault.Failure; return errors.As(err, &f) }
-	isUnknown := func(err error) bool { return errors.Is(err, worker.ErrControl) }
+	isUnknown := func(err error) bool { return errors.Is(err, helper.ErrControl) }
 	isNil := func(err error) bool { return err == nil }
 	for image, want := range map[string]func(error) bool{
 		"fine": isNil, "fails": isFailure, "ends without a word": isUnknown,
@@ -81,7 +81,7 @@ func TestJobChangesNothingWithoutItsRecord(t *testing.T) {
 		job := Job{BeforeChange: func(context.Context) error { return recorded }}
 		job.Volume.Spec.Image = "is checked"
 		isDone := false
-		err := RunJob(t.Context(), worker.Helpers{Binary: os.Args[0], Log: os.Stderr}, job, func(p JobProgress) { isDone = p.Done })
+		err := RunJob(t.Context(), helper.Helpers{Binary: os.Args[0], Log: os.Stderr}, job, func(p JobProgress) { isDone = p.Done })
 		if !errors.Is(err, recorded) || isDone != (recorded == nil) {
 			t.Errorf("the record returned %v, and the job %v, done: %t", recorded, err, isDone)
 		}
@@ -97,8 +97,8 @@ func TestVolumeGoesOn(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	var job Job
 	job.Volume.Spec.Image, job.Volume.Mount = "goes on", gate
-	err := RunJob(ctx, worker.Helpers{Binary: os.Args[0], Log: os.Stderr}, job, func(JobProgress) { leave() })
-	if !errors.Is(err, worker.ErrControl) || !errors.Is(err, context.Canceled) {
+	err := RunJob(ctx, helper.Helpers{Binary: os.Args[0], Log: os.Stderr}, job, func(JobProgress) { leave() })
+	if !errors.Is(err, helper.ErrControl) || !errors.Is(err, context.Canceled) {
 		t.Errorf("left with %v", err)
 	}
 	if err := os.WriteFile(gate, nil, 0o600); err != nil { // returns when it is read
@@ -120,7 +120,7 @@ func TestFillEnds(t *testing.T) {
 	done := filepath.Join(t.TempDir(), "done")
 	job := Job{Fill: &FillJob{Adoption: "1a"}}
 	job.Volume.Spec.Image, job.Volume.Mount = "is filled", done
-	err := RunJob(ctx, worker.Helpers{Binary: os.Args[0], Log: os.Stderr}, job, func(p JobProgress) {
+	err := RunJob(ctx, helper.Helpers{Binary: os.Args[0], Log: os.Stderr}, job, func(p JobProgress) {
 		if p.Mount == "" {
 			return
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -233,7 +233,7 @@ func (s *Server) runSnapshotJob(ctx context.Context, service core.ServiceName, o
 func snapshotError(err error) error {
 	refusals := []fault.Code{fault.CodeSnapshot, fault.CodeImageMissing, fault.CodeImageFeatures, fault.CodeNoCap, fault.CodeCephConfig}
 	switch {
-	case errors.Is(err, worker.ErrControl):
+	case errors.Is(err, helper.ErrControl):
 		return &rpc.Error{Code: rpc.CodeUnknown, Message: err.Error() + "; `keepone volume snapshot list` shows whether it was done"}
 	case fault.HasCode(err, refusals...):
 		return &rpc.Error{Code: rpc.CodeRefused, Message: err.Error()}

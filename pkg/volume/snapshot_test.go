@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -45,7 +45,7 @@ func TestTakeSnapshot(t *testing.T) {
 		{name: "bad name", request: "-x", want: "can't be the name", code: rpc.CodeRefused},
 		{name: "holder is silent", holder: "n2", down: true, request: "x", want: "keepone fence n2", code: rpc.CodeRefused},
 		{name: "exists", request: "x", fails: &fault.Failure{Code: fault.CodeSnapshot, Message: "already"}, want: "already", code: rpc.CodeRefused},
-		{name: "helper died", request: "x", fails: worker.ErrControl, want: "snapshot list", code: rpc.CodeUnknown},
+		{name: "helper died", request: "x", fails: helper.ErrControl, want: "snapshot list", code: rpc.CodeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -74,7 +74,7 @@ func Register(d *feature.Daemon) {
 		},
 	}
 	s.CephHealth = func(ctx context.Context) (ceph.Health, error) {
-		response, err := d.AskCeph(ctx, worker.Request{Health: &storage.Health{}})
+		response, err := d.AskCeph(ctx, helper.Request{Health: &storage.Health{}})
 		if err != nil || response.Health == nil {
 			return ceph.Health{}, cmp.Or(err, errors.New("the response is empty"))
 		}

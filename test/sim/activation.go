@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/rollback"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
@@ -23,14 +23,14 @@ type activation struct {
 	n        *node
 	d        *daemon
 	h        *holding
-	plan     worker.Plan
-	progress chan worker.Progress
+	plan     helper.Plan
+	progress chan helper.Progress
 	goes     bool
 	p        *process
 }
 
 // Progress implements agent.Activation.
-func (a *activation) Progress() <-chan worker.Progress { return a.progress }
+func (a *activation) Progress() <-chan helper.Progress { return a.progress }
 
 // Go implements agent.Activation.
 func (a *activation) Go() error {
@@ -124,11 +124,11 @@ func (t parts) Lease(_ context.Context, service core.ServiceName, epoch core.Epo
 }
 
 // Map implements activate.Mapper. It does the work of the map helper, up to the device.
-func (t parts) Map(ctx context.Context, plan worker.Plan) (worker.Mapped, error) {
+func (t parts) Map(ctx context.Context, plan helper.Plan) (helper.Mapped, error) {
 	p, s := processOf(ctx), spanOf(ctx)
 	if !p.w.net.reachesCeph(t.a.n) {
 		p.sleep(cephTimeout)
-		return worker.Mapped{}, broken(fault.CodeCephAway, "Ceph does not answer")
+		return helper.Mapped{}, broken(fault.CodeCephAway, "Ceph does not answer")
 	}
 	if plan.Volume.Spec.LUN != "" {
 		return t.mapLUN(p, s, plan)
@@ -137,14 +137,14 @@ func (t parts) Map(ctx context.Context, plan worker.Plan) (worker.Mapped, error)
 	t.h.client = cl
 	if err := rollback.Check(ctx, openImage{p: p, s: s, img: cl.img}, plan.Rollback); err != nil {
 		cl.close()
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	if err := t.acquire(p, s); err != nil {
 		cl.close()
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	p.sleep(p.w.between(10*time.Millisecond, 100*time.Millisecond))
-	return worker.Mapped{Address: cl.address, Device: "/dev/" + string(plan.Service)}, nil
+	return helper.Mapped{Address: cl.address, Device: "/dev/" + string(plan.Service)}, nil
 }
 
 // acquire cuts off the last holder, then takes the image.
@@ -165,7 +165,7 @@ func (t parts) acquire(p *process, s *span) error {
 }
 
 // Unmap implements activate.Mapper.
-func (t parts) Unmap(ctx context.Context, _ worker.Plan, mapped worker.Mapped) error {
+func (t parts) Unmap(ctx context.Context, _ helper.Plan, mapped helper.Mapped) error {
 	cl := t.h.client
 	switch {
 	case cl == nil || cl.address != mapped.Address || !cl.alive && cl.img.owner != cl.address: // a stop has done it
@@ -178,7 +178,7 @@ func (t parts) Unmap(ctx context.Context, _ worker.Plan, mapped worker.Mapped) e
 }
 
 // RollBack implements activate.Mapper. It does the work of the rollback helper.
-func (t parts) RollBack(ctx context.Context, plan worker.Plan, approve func(string) error, progress func()) error {
+func (t parts) RollBack(ctx context.Context, plan helper.Plan, approve func(string) error, progress func()) error {
 	p, s := processOf(ctx), spanOf(ctx)
 	if !p.w.net.reachesCeph(t.a.n) {
 		p.sleep(cephTimeout)
@@ -258,7 +258,7 @@ func (t parts) Carries(context.Context, string, release.Record) error {
 }
 
 // Start implements activate.Container. Its init runs at once, and LXC reports it a moment later.
-func (t parts) Start(ctx context.Context, plan worker.Plan) (init release.Process, haltSignal int, err error) {
+func (t parts) Start(ctx context.Context, plan helper.Plan) (init release.Process, haltSignal int, err error) {
 	p := processOf(ctx)
 	if cl := t.h.client; cl != nil && cl.alive && !cl.cut {
 		p.w.cloud.closeGate(cl.img, plan.Container.SSHGate)
@@ -300,7 +300,7 @@ func (t parts) Kill(ctx context.Context, init release.Process) error {
 }
 
 // Report implements activate.Caller.
-func (t parts) Report(step worker.Progress) error {
+func (t parts) Report(step helper.Progress) error {
 	t.a.progress <- step
 	t.a.d.stir()
 	return nil

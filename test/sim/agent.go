@@ -9,8 +9,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // agentParts are the parts that the real agent of a keeponed uses.
@@ -149,8 +149,8 @@ func (h *holding) answers() bool {
 }
 
 // Start implements agent.Starter.
-func (h agentParts) Start(_ context.Context, plan worker.Plan) (agent.Activation, error) {
-	a := &activation{n: h.d.n, d: h.d, h: h.d.n.holding(plan.Service), plan: plan, progress: make(chan worker.Progress, 8)}
+func (h agentParts) Start(_ context.Context, plan helper.Plan) (agent.Activation, error) {
+	a := &activation{n: h.d.n, d: h.d, h: h.d.n.holding(plan.Service), plan: plan, progress: make(chan helper.Progress, 8)}
 	if a.h.running { // its cgroup can't be created again
 		return nil, fmt.Errorf("something of %s still runs", plan.Service)
 	}

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/base/sshgate"
+	"github.com/keepone-ha/keepone/pkg/node/sshgate"
 )
 
 // This file is the SSH gate in the front-end's volume. While it is closed, each login of a driver fails. Those of the

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -364,31 +364,31 @@ type cephConnection struct{ d *daemon }
 func (c cephConnection) Close() {}
 
 // Do implements readiness.Connection.
-func (c cephConnection) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+func (c cephConnection) Do(ctx context.Context, r helper.Request) (helper.Response, error) {
 	p := processOf(ctx)
 	ceph := p.w.ceph
 	if err := ceph.ask(p, spanOf(ctx), false); err != nil {
-		return worker.Response{}, err
+		return helper.Response{}, err
 	}
 	switch {
 	case !p.w.net.reachesCeph(c.d.n):
-		return worker.Response{}, &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph does not answer"}
+		return helper.Response{}, &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph does not answer"}
 	case r.Check != nil && (ceph.refuses || p.w.faults.keyless[c.d.n]):
-		return worker.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "the keyring may not blocklist"}
+		return helper.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "the keyring may not blocklist"}
 	case r.Check != nil && p.w.shape.NoAbort:
-		return worker.Response{Checked: &storage.Checked{NoCutOff: takeover.ErrNoAbort.Error()}}, nil
+		return helper.Response{Checked: &storage.Checked{NoCutOff: takeover.ErrNoAbort.Error()}}, nil
 	case r.Check != nil:
-		return worker.Response{Checked: &storage.Checked{FixesBlocklist: true}}, nil
+		return helper.Response{Checked: &storage.Checked{FixesBlocklist: true}}, nil
 	}
 	img := c.d.image(r.Inspect.Volume)
 	if img == nil {
-		return worker.Response{}, &fault.Failure{Message: "there is no image " + r.Inspect.Volume.Name()}
+		return helper.Response{}, &fault.Failure{Message: "there is no image " + r.Inspect.Volume.Name()}
 	}
 	seen := &storage.Image{Size: 1, Epoch: img.epoch}
 	if img.owner != "" {
 		seen.Owners = []string{img.owner}
 	}
-	return worker.Response{Image: seen}, nil
+	return helper.Response{Image: seen}, nil
 }
 
 // image returns the image of a volume, or nil if no service has that volume.

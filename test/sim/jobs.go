@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage/rollback"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
@@ -21,14 +21,14 @@ func (d *daemon) beside(ctx context.Context, work func(q *process, say func(any)
 	var lines []any
 	var failed error
 	ended := false
-	helper := d.n.shells.run(func(q *process) {
+	child := d.n.shells.run(func(q *process) {
 		failed = work(q, func(line any) { lines = append(lines, line); p.g.stir() })
 		ended = true
 		p.g.stir()
 	})
 	for {
 		if err := (hand{p, s}).Await(ctx, time.Second, func() bool { return len(lines) > 0 || ended }); err != nil {
-			return fmt.Errorf("wait for the helper, which continues: %w: %w", worker.ErrControl, err)
+			return fmt.Errorf("wait for the helper, which continues: %w: %w", helper.ErrControl, err)
 		}
 		for len(lines) > 0 {
 			line := lines[0]
@@ -38,8 +38,8 @@ func (d *daemon) beside(ctx context.Context, work func(q *process, say func(any)
 		switch {
 		case ended:
 			return failed
-		case helper.gone:
-			return worker.ErrControl
+		case child.gone:
+			return helper.ErrControl
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/rollback"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
@@ -70,7 +70,7 @@ func (img *image) withLock(p *process, s *span, n *node, do func(context.Context
 }
 
 // takeLUN gives the node the reservation, and a device.
-func (t parts) takeLUN(p *process, s *span, plan worker.Plan) (*client, error) {
+func (t parts) takeLUN(p *process, s *span, plan helper.Plan) (*client, error) {
 	img := p.w.image(plan.Service)
 	err := img.onLUN(p, s, t.a.n, func(ctx context.Context, l takeover.LUN) error {
 		return l.Take(ctx, storage.CutOff{Volume: plan.Volume.Spec, Epoch: plan.Epoch}, func(ctx context.Context) error { return activate.Ready(ctx, t, t, plan) })
@@ -83,17 +83,17 @@ func (t parts) takeLUN(p *process, s *span, plan worker.Plan) (*client, error) {
 }
 
 // mapLUN is Map for a LUN.
-func (t parts) mapLUN(p *process, s *span, plan worker.Plan) (worker.Mapped, error) {
+func (t parts) mapLUN(p *process, s *span, plan helper.Plan) (helper.Mapped, error) {
 	cl, err := t.takeLUN(p, s, plan)
 	if err != nil {
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	if err := rollback.Check(p.ctx(s), openImage{p: p, s: s, img: cl.img, by: t.a.n}, plan.Rollback); err != nil {
 		cl.close()
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	p.sleep(p.w.between(10*time.Millisecond, 100*time.Millisecond))
-	return worker.Mapped{Address: cl.address, Device: "/dev/" + string(plan.Service)}, nil
+	return helper.Mapped{Address: cl.address, Device: "/dev/" + string(plan.Service)}, nil
 }
 
 // usePool is lun.Unit.Use for a job on a node.

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
@@ -126,15 +126,15 @@ func (d *daemon) startSteward() {
 }
 
 // askCeph answers a steward. If Ceph runs on the nodes, each one has an OSD with its number.
-func (d *daemon) askCeph(ctx context.Context, r worker.Request) (worker.Response, error) {
+func (d *daemon) askCeph(ctx context.Context, r helper.Request) (helper.Response, error) {
 	w := d.n.w
 	if err := w.ceph.askMonitors(processOf(ctx), spanOf(ctx), r.NoOut != nil); err != nil {
-		return worker.Response{}, err
+		return helper.Response{}, err
 	}
 	if !w.net.reachesCeph(d.n) {
-		return worker.Response{}, broken(fault.CodeCephAway, "Ceph does not answer")
+		return helper.Response{}, broken(fault.CodeCephAway, "Ceph does not answer")
 	}
-	answer, staying := worker.Response{Health: &realceph.Health{}, Cost: &storage.Cost{}}, 0
+	answer, staying := helper.Response{Health: &realceph.Health{}, Cost: &storage.Cost{}}, 0
 	for i, n := range w.nodes {
 		switch id := strconv.Itoa(i); {
 		case !w.shape.Converged:

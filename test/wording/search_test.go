@@ -30,7 +30,7 @@ var readOtherText = map[string]string{
 	"pkg/install/remote/facts.go":       "the output of keepone --version on another machine",
 	"pkg/node/guard/client.go":          "the guard's line protocol",
 	"pkg/node/release/cgroup.go":        "cgroup.events",
-	"pkg/node/worker/cgroup.go":         "cgroup.events",
+	"pkg/node/helper/cgroup.go":         "cgroup.events",
 	"pkg/opennebula/repairs.go":         "a command line",
 
 	"pkg/pacemaker/ocf/node/attributes.go":       "the output of attrd_updater",

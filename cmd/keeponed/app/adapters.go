@@ -17,8 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/systemd"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // errLeaving refuses a start on a node that is being shut down.
@@ -26,12 +26,12 @@ var errLeaving = errors.New("this node is shutting down")
 
 // starter implements agent.Starter with helper processes.
 type starter struct {
-	helpers worker.Helpers
+	helpers helper.Helpers
 	// cephTimeout returns how long one request to Ceph may take on this cluster.
 	cephTimeout func() time.Duration
 }
 
-func (s starter) Start(ctx context.Context, plan worker.Plan) (agent.Activation, error) {
+func (s starter) Start(ctx context.Context, plan helper.Plan) (agent.Activation, error) {
 	if release.ShuttingDown(plan.Run) { // the leader did not know that yet
 		return nil, errLeaving
 	}

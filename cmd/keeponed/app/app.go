@@ -27,9 +27,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
-	"github.com/keepone-ha/keepone/pkg/node/prober"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
+	"github.com/keepone-ha/keepone/pkg/node/probe"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -67,14 +67,14 @@ type App struct {
 	peers      *rpc.Node
 	replica    *replica.Replica
 	observer   *observe.Observer
-	helpers    worker.Helpers
+	helpers    helper.Helpers
 	cephUser   *storage.CephUser
 	bmcs       *fence.Reader
 	overrides  *cephmon.Overrides
 	placement  cephnotify.Placement
 	checks     *checks
 	containers *container.Containers
-	prober     *prober.Prober
+	prober     *probe.Prober
 	programs   string
 
 	agent   *agent.Agent
@@ -124,7 +124,7 @@ func New(o Options) (*App, error) {
 	}
 	a := &App{
 		file: o.File, log: o.Log, id: id, instance: instance,
-		helpers:   worker.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
+		helpers:   helper.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
 		cephUser:  storage.NewCephUser(o.File.Ceph.User, o.File.Ceph.Keyring),
 		overrides: MonitorOverrides(o.File.RunDir),
 		current:   make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
@@ -153,7 +153,7 @@ func New(o Options) (*App, error) {
 		a.programs = filepath.Dir(own)
 	}
 	a.containers = &container.Containers{Binary: o.Binary, RunDir: o.File.RunDir, VolumesDir: o.File.VolumesDir}
-	a.prober = prober.New(a.containers, id.Unseal, o.Log)
+	a.prober = probe.New(a.containers, id.Unseal, o.Log)
 	a.observer = observe.New(o.File.Name, boottime.Now(), func() { wake(a.decideNow) })
 	a.guard = newGuardLink(a)
 	a.checks = newChecks(a)
@@ -168,10 +168,10 @@ func (a *App) ceph() storage.Ceph {
 // preparedStarter passes each plan to the features before it starts the activation.
 type preparedStarter struct {
 	agent.Starter
-	before []func(*worker.Plan)
+	before []func(*helper.Plan)
 }
 
-func (s preparedStarter) Start(ctx context.Context, plan worker.Plan) (agent.Activation, error) {
+func (s preparedStarter) Start(ctx context.Context, plan helper.Plan) (agent.Activation, error) {
 	for _, prepare := range s.before {
 		prepare(&plan)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
-	"github.com/keepone-ha/keepone/pkg/node/prober"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
+	"github.com/keepone-ha/keepone/pkg/node/probe"
 	"github.com/keepone-ha/keepone/pkg/notify/sender"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
@@ -51,7 +51,7 @@ func (a *App) register() feature.Offers {
 			Survey: func(ctx context.Context) (api.Ceph, error) {
 				return a.checks.surveys.do(ctx, a.file.Name, a.checks.checker.Ceph)
 			},
-			AskCeph:   func(ctx context.Context, r worker.Request) (worker.Response, error) { return a.checks.ceph.Ask(ctx, r) },
+			AskCeph:   func(ctx context.Context, r helper.Request) (helper.Response, error) { return a.checks.ceph.Ask(ctx, r) },
 			TimeBMCs:  func(ctx context.Context) []readiness.BMCTimes { return a.checks.bmcs.Time(ctx) },
 			DecideNow: func() { wake(a.decideNow) }, ReportNow: func() { wake(a.reportNow) },
 		},
@@ -65,7 +65,7 @@ func (a *App) register() feature.Offers {
 
 // services implements feature.Services and status.Agent. The agent starts after the daemon's ports.
 type services struct {
-	*prober.Prober
+	*probe.Prober
 	app *App
 }
 

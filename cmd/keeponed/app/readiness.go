@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
@@ -50,7 +50,7 @@ type checks struct {
 // newChecks connects the checks. They use the other parts of a when they run.
 func newChecks(a *App) *checks {
 	c := &checks{startFailed: make(chan struct{}, 1), ceph: readiness.NewCeph(func() readiness.Connection {
-		return storageHelper{worker.NewControl(a.helpers, a.ceph()), a}
+		return storageHelper{helper.NewControl(a.helpers, a.ceph()), a}
 	})}
 	c.public = func(state core.State) core.State { return a.requests.Public(state) }
 	state := func() core.State { return a.replica.State() }
@@ -91,7 +91,7 @@ type mapperChooser struct {
 	log     *slog.Logger
 }
 
-func (m mapperChooser) Start(ctx context.Context, plan worker.Plan) (agent.Activation, error) {
+func (m mapperChooser) Start(ctx context.Context, plan helper.Plan) (agent.Activation, error) {
 	if plan.Volume.Spec.Mapper == core.MapperAuto && !plan.Restart { // a restart in place keeps its mapping
 		mapper := m.storage.Mapper(ctx, plan.Volume.Spec)
 		m.log.Info("chose the mapper", "service", string(plan.Service), "mapper", mapper.Name, "reason", mapper.Reason)
@@ -102,14 +102,14 @@ func (m mapperChooser) Start(ctx context.Context, plan worker.Plan) (agent.Activ
 
 // storageHelper responds to queries about Ceph's daemons itself if the cluster has no Ceph.
 type storageHelper struct {
-	*worker.Control
+	*helper.Control
 	app *App
 }
 
-func (h storageHelper) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+func (h storageHelper) Do(ctx context.Context, r helper.Request) (helper.Response, error) {
 	if r.Costs != nil || r.OSDs != nil || r.Health != nil {
 		if state := h.app.replica.State(); !state.Spec.UsesCeph() {
-			return worker.Response{Cost: &storage.Cost{}, Up: &storage.Up{}, Health: &ceph.Health{}}, nil
+			return helper.Response{Cost: &storage.Cost{}, Up: &storage.Up{}, Health: &ceph.Health{}}, nil
 		}
 	}
 	return h.Control.Do(ctx, r)

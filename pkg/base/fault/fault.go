@@ -1,5 +1,5 @@
 // Package fault defines the error that drivers return and that helper processes send to the daemon.
-// Packages above the drivers use it through the aliases in node/worker.
+// Packages above the drivers use it through the aliases in node/helper.
 package fault
 
 import (

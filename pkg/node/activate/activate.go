@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Lease queries the node's guard.
@@ -27,14 +27,14 @@ type Lease interface {
 
 // Mapper makes the volume available on this node: checks, takeover, lock, device.
 type Mapper interface {
-	Map(ctx context.Context, plan worker.Plan) (worker.Mapped, error)
+	Map(ctx context.Context, plan helper.Plan) (helper.Mapped, error)
 	// Unmap undoes Map: it flushes, unlocks and removes the device. It returns an error if one of
 	// these is uncertain.
-	Unmap(ctx context.Context, plan worker.Plan, mapped worker.Mapped) error
+	Unmap(ctx context.Context, plan helper.Plan, mapped helper.Mapped) error
 	// RollBack executes the rollback request in the image's metadata, and leaves the image unlocked. It calls
 	// approve with the address of its client before the first write, and progress whenever it advances. Its only
-	// timeout is worker.RollbackStall without progress.
-	RollBack(ctx context.Context, plan worker.Plan, approve func(address string) error, progress func()) error
+	// timeout is helper.RollbackStall without progress.
+	RollBack(ctx context.Context, plan helper.Plan, approve func(address string) error, progress func()) error
 }
 
 // Disk handles the file system on the volume.
@@ -61,13 +61,13 @@ type Loop interface {
 
 // Container starts and kills the container on the volume.
 type Container interface {
-	Start(ctx context.Context, plan worker.Plan) (init release.Process, haltSignal int, err error)
+	Start(ctx context.Context, plan helper.Plan) (init release.Process, haltSignal int, err error)
 	Kill(ctx context.Context, init release.Process) error
 }
 
 // Caller is the process that ordered the activation.
 type Caller interface {
-	Report(worker.Progress) error
+	Report(helper.Progress) error
 	// AwaitGo returns nil when the client's address is committed with the grant (I6).
 	AwaitGo(ctx context.Context) error
 }
@@ -110,9 +110,9 @@ const (
 // run is an activation in progress.
 type run struct {
 	Parts
-	plan   worker.Plan
+	plan   helper.Plan
 	record release.Record
-	mapped worker.Mapped
+	mapped helper.Mapped
 	last   time.Time // time of the last report
 	limit  *clock.Limit
 	undo   []func(context.Context) error
@@ -120,7 +120,7 @@ type run struct {
 
 // Run executes the plan and reports every step. After a failure it first takes down what it started, then reports
 // and returns the failure.
-func Run(ctx context.Context, plan worker.Plan, parts Parts) error {
+func Run(ctx context.Context, plan helper.Plan, parts Parts) error {
 	within, limit := clock.WithLimit(ctx, plan.Limit)
 	defer limit.End()
 	r := &run{Parts: parts, plan: plan, last: clock.Now(ctx), limit: limit}
@@ -132,7 +132,7 @@ func Run(ctx context.Context, plan worker.Plan, parts Parts) error {
 	if left := r.takeDown(context.WithoutCancel(ctx)); left != nil {
 		failure.Message += "; the cleanup was incomplete too: " + left.Error()
 	}
-	if err := r.Caller.Report(worker.Progress{Step: worker.StepFailed, Took: r.took(ctx), Failure: failure}); err != nil {
+	if err := r.Caller.Report(helper.Progress{Step: helper.StepFailed, Took: r.took(ctx), Failure: failure}); err != nil {
 		return errors.Join(failure, err)
 	}
 	return failure
@@ -164,7 +164,7 @@ func (r *run) steps(ctx context.Context) error {
 	if err := r.begin(); err != nil {
 		return err
 	}
-	if err := r.report(ctx, worker.Progress{Step: worker.StepLease}); err != nil {
+	if err := r.report(ctx, helper.Progress{Step: helper.StepLease}); err != nil {
 		return err
 	}
 	if !r.plan.Restart {
@@ -183,7 +183,7 @@ func (r *run) steps(ctx context.Context) error {
 func (r *run) ready(ctx context.Context) error { return Ready(ctx, r.Records, r.Lease, r.plan) }
 
 // Ready returns nil if the plan's run was not stopped and the grant has a live lease.
-func Ready(ctx context.Context, records Records, lease Lease, plan worker.Plan) error {
+func Ready(ctx context.Context, records Records, lease Lease, plan helper.Plan) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("activate %s: %w", plan.Service, err)
 	}
@@ -204,7 +204,7 @@ func Ready(ctx context.Context, records Records, lease Lease, plan worker.Plan) 
 	return nil
 }
 
-func (r *run) report(ctx context.Context, p worker.Progress) error {
+func (r *run) report(ctx context.Context, p helper.Progress) error {
 	p.Took = r.took(ctx)
 	if err := r.Caller.Report(p); err != nil {
 		return fmt.Errorf("report step %s: %w", p.Step, err)

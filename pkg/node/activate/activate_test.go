@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func (s *stage) run() *fault.Failure {
@@ -156,7 +156,7 @@ func TestStoppedWhileKept(t *testing.T) {
 func TestRaiseSaysWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	before := release.Record{Storage: release.Storage{ExternalMount: true, Device: "/dev/loop7", Mount: "/v/one"}}
-	plan := worker.Plan{Service: "one", Restart: true}
+	plan := helper.Plan{Service: "one", Restart: true}
 	err := mayFollow(plan, before, release.Facts{MapperAlive: true})
 	if err == nil || !strings.Contains(err.Error(), "/dev/loop7 is not mounted at /v/one") {
 		t.Errorf("%v", err)
@@ -164,7 +164,7 @@ func TestRaiseSaysWhatIsMissing(t *testing.T) {
 	if err := mayFollow(plan, before, release.Facts{MapperAlive: true, Mounted: true}); err != nil {
 		t.Error(err)
 	}
-	if err := mayFollow(worker.Plan{Service: "one"}, before, release.Facts{MapperAlive: true}); err == nil {
+	if err := mayFollow(helper.Plan{Service: "one"}, before, release.Facts{MapperAlive: true}); err == nil {
 		t.Error("a second activation beside a volume that is kept")
 	}
 }
@@ -362,7 +362,7 @@ func TestMayFollow(t *testing.T) {
 		{true, release.Facts{Mounted: true}, false},
 		{true, release.Facts{}, false},
 	} {
-		err := mayFollow(worker.Plan{Restart: test.restart}, release.Record{}, test.facts)
+		err := mayFollow(helper.Plan{Restart: test.restart}, release.Record{}, test.facts)
 		if (err == nil) != test.may {
 			t.Errorf("restart %v after %+v: %v", test.restart, test.facts, err)
 		}
@@ -416,7 +416,7 @@ func TestStream(t *testing.T) {
 		if err := s.AwaitGo(t.Context()); (err == nil) != want {
 			t.Errorf("%q: %v", in, err)
 		}
-		if err := s.Report(worker.Progress{Step: worker.StepLease}); err != nil || out.String() != "{\"Step\":\"lease\",\"Took\":0}\n" {
+		if err := s.Report(helper.Progress{Step: helper.StepLease}); err != nil || out.String() != "{\"Step\":\"lease\",\"Took\":0}\n" {
 			t.Errorf("report: %q, %v", out.String(), err)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage/dmcache"
 )
 
@@ -24,7 +24,7 @@ type Cache struct {
 	ready chan error
 }
 
-func cacheOf(plan worker.Plan) dmcache.Cache {
+func cacheOf(plan helper.Plan) dmcache.Cache {
 	return dmcache.Cache{
 		Service: plan.Service, Epoch: plan.Epoch, Name: release.DeviceMapperName(plan.Service, plan.Epoch), Spec: plan.Volume.Spec.Cache,
 	}
@@ -32,7 +32,7 @@ func cacheOf(plan worker.Plan) dmcache.Cache {
 
 // BeginCache prepares the node's disk for the plan's cache, if it has one, while the image is being
 // mapped.
-func BeginCache(ctx context.Context, plan worker.Plan) Cache {
+func BeginCache(ctx context.Context, plan helper.Plan) Cache {
 	return beginCache(ctx, cacheOf(plan), plan.Limit/cacheShare)
 }
 
@@ -53,7 +53,7 @@ func beginCache(ctx context.Context, on dmcache.Cache, limit time.Duration) Cach
 // Over creates the cache over the mapped device, or only the latch: the device that fails all requests after a
 // lost write. If the cache does not work, the volume is used without it. A partly created cache is an error,
 // because the image can't be used then. So is a missing latch (I8).
-func (c Cache) Over(ctx context.Context, m worker.Mapped) (worker.Mapped, error) {
+func (c Cache) Over(ctx context.Context, m helper.Mapped) (helper.Mapped, error) {
 	device, err := "", error(nil)
 	if c.ready != nil {
 		if device, err = c.layPrepared(ctx, m.Device); err != nil {

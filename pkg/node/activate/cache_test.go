@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/dmcache"
 )
@@ -17,7 +17,7 @@ import (
 // TestCacheCostsNothing: with any fault of the node's disk the volume is soon used without a cache.
 // Only a cache that is still active prevents that.
 func TestCacheCostsNothing(t *testing.T) {
-	image := worker.Mapped{Device: "/dev/rbd0", Address: "10.0.0.1:0/7"}
+	image := helper.Mapped{Device: "/dev/rbd0", Address: "10.0.0.1:0/7"}
 	for _, c := range []struct {
 		name   string
 		fails  string // the command that fails
@@ -38,7 +38,7 @@ func TestCacheCostsNothing(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				on := cacheOf(worker.Plan{Service: "one", Epoch: 7, Volume: storage.Volume{Spec: core.VolumeSpec{Cache: core.CacheSpec{Group: "ssd", Size: 64 << 20}}}})
+				on := cacheOf(helper.Plan{Service: "one", Epoch: 7, Volume: storage.Volume{Spec: core.VolumeSpec{Cache: core.CacheSpec{Group: "ssd", Size: 64 << 20}}}})
 				if c.plain {
 					on.Spec = core.CacheSpec{}
 				}

@@ -12,21 +12,21 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // stage has a fake for every part of an activation. It records their calls.
 type stage struct {
 	t      *testing.T
-	plan   worker.Plan
+	plan   helper.Plan
 	did    []string
 	asked  int                   // number of lease checks
 	failAt map[string]error      // errors by step
 	before map[string]func()     // called right before an effect
 	leases func(nth int) bool    // nil: always
-	said   []worker.Progress     //
+	said   []helper.Progress     //
 	goErr  error                 //
 	krbd   bool                  //
 	init   release.Process       // the running init
@@ -57,12 +57,12 @@ func newStage(t *testing.T) *stage {
 	t.Helper()
 	s := &stage{t: t, failAt: map[string]error{}, before: map[string]func(){}}
 	run := t.TempDir()
-	s.plan = worker.Plan{
+	s.plan = helper.Plan{
 		Run: run, Service: "one", Epoch: 4, BootID: "boot/1", Attempt: 2, Limit: 5 * time.Second,
 		Volume: storage.Volume{
 			Spec: core.VolumeSpec{Pool: "rbd", Image: "one", FS: "ext4"}, Mount: run + "/mnt", RunDir: release.Dir(run, "one"),
 		},
-		Container: worker.Container{Name: "one", Link: "ko-one"},
+		Container: helper.Container{Name: "one", Link: "ko-one"},
 		Cgroup:    run + "/cgroup/run", MapCgroup: run + "/cgroup/map",
 	}
 	return s
@@ -85,31 +85,31 @@ func (s *stage) Lease(_ context.Context, service core.ServiceName, epoch core.Ep
 	return boottime.Now().Add(time.Minute), ok, nil
 }
 
-func (s *stage) Map(ctx context.Context, _ worker.Plan) (worker.Mapped, error) {
+func (s *stage) Map(ctx context.Context, _ helper.Plan) (helper.Mapped, error) {
 	if s.hold != nil {
 		s.hold(ctx)
 		if ctx.Err() != nil {
-			return worker.Mapped{}, ctx.Err()
+			return helper.Mapped{}, ctx.Err()
 		}
 	}
-	m := worker.Mapped{PID: os.Getpid(), Address: "10.0.0.1:0/7", File: "/fuse/image"}
+	m := helper.Mapped{PID: os.Getpid(), Address: "10.0.0.1:0/7", File: "/fuse/image"}
 	if s.krbd {
-		m = worker.Mapped{Address: "10.0.0.1:0/7", Device: "/dev/rbd0"}
+		m = helper.Mapped{Address: "10.0.0.1:0/7", Device: "/dev/rbd0"}
 	}
 	if s.taken {
-		return worker.Mapped{}, fail(fault.CodeImageStranger, "another client has it")
+		return helper.Mapped{}, fail(fault.CodeImageStranger, "another client has it")
 	}
 	return m, s.effect("map", func(u *standing) { u.mapper = true })
 }
 
-func (s *stage) Unmap(context.Context, worker.Plan, worker.Mapped) error {
+func (s *stage) Unmap(context.Context, helper.Plan, helper.Mapped) error {
 	if s.up.crashed {
 		return errors.New("the mapper exited without a response")
 	}
 	return s.effect("unmap", func(u *standing) { u.mapper = false })
 }
 
-func (s *stage) RollBack(ctx context.Context, _ worker.Plan, approve func(string) error, progress func()) error {
+func (s *stage) RollBack(ctx context.Context, _ helper.Plan, approve func(string) error, progress func()) error {
 	if err := approve("10.0.0.1:0/6"); err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (s *stage) Unmount(context.Context, string) error {
 	return s.effect("unmount", func(u *standing) { u.mounted = false })
 }
 
-func (s *stage) Start(context.Context, worker.Plan) (release.Process, int, error) {
+func (s *stage) Start(context.Context, helper.Plan) (release.Process, int, error) {
 	if s.broken {
 		return release.Process{}, 0, fail(fault.CodeContainerConfig, "broken")
 	}
@@ -186,7 +186,7 @@ func (s *stage) Kill(_ context.Context, init release.Process) error {
 	return s.effect("kill", func(u *standing) { u.container = false })
 }
 
-func (s *stage) Report(p worker.Progress) error {
+func (s *stage) Report(p helper.Progress) error {
 	s.said = append(s.said, p)
 	return s.do("say " + string(p.Step))
 }
@@ -199,7 +199,7 @@ type Stage struct{ *stage }
 func NewStage(t *testing.T) Stage { return Stage{newStage(t)} }
 
 // Plan returns what to activate.
-func (s Stage) Plan() worker.Plan { return s.plan }
+func (s Stage) Plan() helper.Plan { return s.plan }
 
 // Taken makes another client lock the volume.
 func (s Stage) Taken() { s.taken = true }

@@ -2,8 +2,8 @@ package activate
 
 import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -15,12 +15,12 @@ import (
 // fails if Ceph does not respond. It drops its client in both cases, so that neither a process nor a
 // device shows the lock. A stop that finds the mark does not report the volume as vacated (I3), and the
 // cluster breaks the lock. Otherwise every later holder would refuse the image as locked by a stranger.
-func TrackKernelLock(plan worker.Plan, mapImage func() (worker.Mapped, error), inspect func() (*storage.Image, error)) (worker.Mapped, error) {
+func TrackKernelLock(plan helper.Plan, mapImage func() (helper.Mapped, error), inspect func() (*storage.Image, error)) (helper.Mapped, error) {
 	mark := func(kind release.MarkKind) error {
 		return release.Mark(plan.Run, plan.Service, plan.Epoch, plan.Attempt, kind, "")
 	}
 	if err := mark(release.MarkLocking); err != nil {
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	mapped, err := mapImage()
 	if err == nil || isLockReleased(err, inspect) {

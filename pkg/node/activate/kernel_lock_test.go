@@ -7,12 +7,12 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
-func isLocking(t *testing.T, plan worker.Plan) bool {
+func isLocking(t *testing.T, plan helper.Plan) bool {
 	t.Helper()
 	marks, err := release.ReadMarks(plan.Run, plan.Service, plan.Epoch, plan.Attempt)
 	if err != nil {
@@ -40,12 +40,12 @@ func TestTrackKernelLock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			plan := worker.Plan{Run: t.TempDir(), Service: "one", Epoch: 3, Attempt: 1}
-			mapImage := func() (worker.Mapped, error) {
+			plan := helper.Plan{Run: t.TempDir(), Service: "one", Epoch: 3, Attempt: 1}
+			mapImage := func() (helper.Mapped, error) {
 				if !isLocking(t, plan) {
 					t.Error("the image is mapped before the run is marked")
 				}
-				return worker.Mapped{Device: "/dev/rbd0"}, tt.mapErr
+				return helper.Mapped{Device: "/dev/rbd0"}, tt.mapErr
 			}
 			inspect := func() (*storage.Image, error) { return &storage.Image{Owners: tt.owners}, tt.inspectErr }
 			mapped, err := TrackKernelLock(plan, mapImage, inspect)
@@ -61,13 +61,13 @@ func TestTrackKernelLock(t *testing.T) {
 
 func TestKernelDoesNotLockWithoutTheMark(t *testing.T) {
 	t.Parallel()
-	plan := worker.Plan{Run: filepath.Join(t.TempDir(), "file"), Service: "one", Epoch: 3, Attempt: 1}
+	plan := helper.Plan{Run: filepath.Join(t.TempDir(), "file"), Service: "one", Epoch: 3, Attempt: 1}
 	if err := os.WriteFile(plan.Run, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	mapImage := func() (worker.Mapped, error) {
+	mapImage := func() (helper.Mapped, error) {
 		t.Error("the image is mapped although the mark can't be written")
-		return worker.Mapped{}, nil
+		return helper.Mapped{}, nil
 	}
 	if _, err := TrackKernelLock(plan, mapImage, nil); err == nil {
 		t.Error("no error")

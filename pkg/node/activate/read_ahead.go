@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/node/readahead"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
+	"github.com/keepone-ha/keepone/pkg/node/readahead"
 )
 
 // ReadAheadHelper is the name of the helper process that reads a container's files ahead, see HelpReadAhead.
@@ -29,15 +29,15 @@ type ReadAhead struct {
 
 // StartReadAhead starts the helper for a mounted volume, in a new cgroup below plan.Cgroup. The caller must call Follow or
 // Cancel. After an error the container can still start.
-func StartReadAhead(binary string, plan worker.Plan) (*ReadAhead, error) {
+func StartReadAhead(binary string, plan helper.Plan) (*ReadAhead, error) {
 	// The helper needs a cgroup of its own. While a process is in the service's cgroup itself, the kernel enables no
 	// controllers below it, and a container with limits does not start.
-	group, err := worker.FreshCgroup(filepath.Join(plan.Cgroup, ReadAheadHelper))
+	group, err := helper.FreshCgroup(filepath.Join(plan.Cgroup, ReadAheadHelper))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = group.Close() }()
-	cmd := worker.Command(binary, ReadAheadHelper)
+	cmd := helper.Command(binary, ReadAheadHelper)
 	cmd.Args = append(cmd.Args, plan.Volume.Mount)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:      true, // it outlives the activation

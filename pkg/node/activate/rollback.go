@@ -10,13 +10,13 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // mapRolledBack maps the image. It first rolls it back if an operator has requested that, or if an
 // earlier holder has begun it.
-func (r *run) mapRolledBack(ctx context.Context) (worker.Mapped, error) {
+func (r *run) mapRolledBack(ctx context.Context) (helper.Mapped, error) {
 	if !r.plan.Rollback {
 		mapped, err := r.Mapper.Map(ctx, r.plan)
 		if !fault.HasCode(err, fault.CodeRollback) {
@@ -24,7 +24,7 @@ func (r *run) mapRolledBack(ctx context.Context) (worker.Mapped, error) {
 		}
 	}
 	if err := r.rollBack(ctx); err != nil {
-		return worker.Mapped{}, fmt.Errorf("roll back volume: %w", err)
+		return helper.Mapped{}, fmt.Errorf("roll back volume: %w", err)
 	}
 	r.plan.Rollback = false
 	return r.Mapper.Map(ctx, r.plan)
@@ -47,7 +47,7 @@ func (r *run) rollBack(ctx context.Context) error {
 		if err := r.save(); err != nil {
 			return err
 		}
-		if err := r.report(ctx, worker.Progress{Step: worker.StepRollback, Address: address}); err != nil {
+		if err := r.report(ctx, helper.Progress{Step: helper.StepRollback, Address: address}); err != nil {
 			return err
 		}
 		// I6: nothing is written until the cluster knows which client to cut off.
@@ -57,8 +57,8 @@ func (r *run) rollBack(ctx context.Context) error {
 		return r.ready(ctx)
 	}, func() {
 		// A rollback may continue for as long as it makes progress. The rest of the start keeps its usual timeout.
-		r.limit.Extend(ctx, worker.RollbackStall+r.plan.Limit)
-		_ = r.report(ctx, worker.Progress{Step: worker.StepRollingBack}) // the next one too
+		r.limit.Extend(ctx, helper.RollbackStall+r.plan.Limit)
+		_ = r.report(ctx, helper.Progress{Step: helper.StepRollingBack}) // the next one too
 	})
 	if err != nil {
 		return err
@@ -68,17 +68,17 @@ func (r *run) rollBack(ctx context.Context) error {
 }
 
 // RollBack implements Mapper.
-func (s Spawner) RollBack(ctx context.Context, plan worker.Plan, approve func(address string) error, progress func()) error {
+func (s Spawner) RollBack(ctx context.Context, plan helper.Plan, approve func(address string) error, progress func()) error {
 	cmd, in, out, err := s.start("rollback", plan)
 	if err != nil {
 		return err
 	}
-	moving, stall := clock.WithLimit(ctx, worker.RollbackStall)
+	moving, stall := clock.WithLimit(ctx, helper.RollbackStall)
 	defer stall.End()
 	ended := make(chan error, 1)
 	go func() { // returns with the helper
 		ended <- rollBackWith(plan, in, out, approve, func() {
-			stall.Extend(ctx, worker.RollbackStall)
+			stall.Extend(ctx, helper.RollbackStall)
 			progress()
 		})
 	}()
@@ -93,19 +93,19 @@ func (s Spawner) RollBack(ctx context.Context, plan worker.Plan, approve func(ad
 	<-ended
 	why := fail(fault.CodeUnknown, "the rollback was interrupted; the next start continues it")
 	if ctx.Err() == nil {
-		why = fail(fault.CodeUnknown, "the rollback has made no progress for %s: %s; the next start continues it", worker.RollbackStall, plan.Volume.LookAt())
+		why = fail(fault.CodeUnknown, "the rollback has made no progress for %s: %s; the next start continues it", helper.RollbackStall, plan.Volume.LookAt())
 	}
 	return errors.Join(why, err)
 }
 
 // rollBackWith sends the plan to the helper and reads its progress until it exits.
-func rollBackWith(plan worker.Plan, in io.Writer, out io.Reader, approve func(address string) error, progress func()) error {
+func rollBackWith(plan helper.Plan, in io.Writer, out io.Reader, approve func(address string) error, progress func()) error {
 	orders := json.NewEncoder(in)
 	if err := orders.Encode(plan); err != nil {
 		return fmt.Errorf("send plan: %w", err)
 	}
 	for lines := json.NewDecoder(bufio.NewReader(out)); ; {
-		var p worker.RollbackProgress
+		var p helper.RollbackProgress
 		if err := lines.Decode(&p); err != nil {
 			return fail(fault.CodeUnknown, "the rollback process exited without a result: see mapper.log of the service")
 		}
@@ -118,7 +118,7 @@ func rollBackWith(plan worker.Plan, in io.Writer, out io.Reader, approve func(ad
 			if err := approve(p.Address); err != nil {
 				return err
 			}
-			if err := orders.Encode(worker.Go{Go: true}); err != nil {
+			if err := orders.Encode(helper.Go{Go: true}); err != nil {
 				return fmt.Errorf("continue the rollback: %w", err)
 			}
 		default:

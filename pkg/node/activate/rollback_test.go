@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestRollBackFirst: an image that has to be rolled back is not mapped before. Its client is
@@ -63,7 +63,7 @@ func TestRollbackOutlastsTheLimit(t *testing.T) {
 		}
 		reported := 0
 		for _, p := range s.said {
-			if p.Step == worker.StepRollingBack {
+			if p.Step == helper.StepRollingBack {
 				reported++
 			}
 		}

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage/krbd"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
 )
@@ -33,21 +33,21 @@ type Spawner struct {
 }
 
 // Map implements Mapper.
-func (s Spawner) Map(ctx context.Context, plan worker.Plan) (worker.Mapped, error) {
+func (s Spawner) Map(ctx context.Context, plan helper.Plan) (helper.Mapped, error) {
 	cmd, in, out, err := s.start("map", plan)
 	if err != nil {
-		return worker.Mapped{}, err
+		return helper.Mapped{}, err
 	}
 	return s.exchange(ctx, plan, cmd, in, out)
 }
 
 // start starts a helper that uses the image, in the mapper's cgroup.
-func (s Spawner) start(helper string, plan worker.Plan) (*exec.Cmd, io.WriteCloser, io.Reader, error) {
+func (s Spawner) start(child string, plan helper.Plan) (*exec.Cmd, io.WriteCloser, io.Reader, error) {
 	failed := func(err error) (*exec.Cmd, io.WriteCloser, io.Reader, error) {
 		return nil, nil, nil, fmt.Errorf("start mapper: %w", err)
 	}
-	cmd := worker.Command(s.Binary, helper) // it outlives ctx
-	group, err := worker.FreshCgroup(plan.MapCgroup)
+	cmd := helper.Command(s.Binary, child) // it outlives ctx
+	group, err := helper.FreshCgroup(plan.MapCgroup)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -75,9 +75,9 @@ func (s Spawner) start(helper string, plan worker.Plan) (*exec.Cmd, io.WriteClos
 
 // exchange sends the plan and waits for the one response. Standard input stays open until then. If this process
 // dies earlier, the mapper sees the end of its input and does not take the volume.
-func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, in io.WriteCloser, out io.Reader) (worker.Mapped, error) {
+func (s Spawner) exchange(ctx context.Context, plan helper.Plan, cmd *exec.Cmd, in io.WriteCloser, out io.Reader) (helper.Mapped, error) {
 	type answer struct {
-		mapped worker.Mapped
+		mapped helper.Mapped
 		err    error
 	}
 	answered := make(chan answer, 1)
@@ -154,7 +154,7 @@ func startFlusher(cmd *exec.Cmd) error {
 }
 
 // Unmap implements Mapper.
-func (s Spawner) Unmap(ctx context.Context, plan worker.Plan, mapped worker.Mapped) error {
+func (s Spawner) Unmap(ctx context.Context, plan helper.Plan, mapped helper.Mapped) error {
 	if mapped.PID == 0 {
 		return unmapKernel(ctx, plan, mapped)
 	}
@@ -178,7 +178,7 @@ func (s Spawner) Unmap(ctx context.Context, plan worker.Plan, mapped worker.Mapp
 	return nil
 }
 
-func unmapKernel(ctx context.Context, plan worker.Plan, mapped worker.Mapped) error {
+func unmapKernel(ctx context.Context, plan helper.Plan, mapped helper.Mapped) error {
 	if mapped.Image == "" {
 		return krbd.Unmap(ctx, mapped.Device)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -45,7 +45,7 @@ func (r *run) follows(before release.Record) error {
 	return mayFollow(r.plan, before, facts)
 }
 
-func mayFollow(plan worker.Plan, before release.Record, facts release.Facts) error {
+func mayFollow(plan helper.Plan, before release.Record, facts release.Facts) error {
 	// This helper itself is in the run's cgroup.
 	facts.HasProcesses = false
 	awaitsExternalMount := before.Storage.ExternalMount && !facts.Mounted && facts.MapperAlive
@@ -110,7 +110,7 @@ func (r *run) volume(ctx context.Context) error {
 		return err
 	}
 	r.link()
-	if err := r.report(ctx, worker.Progress{Step: worker.StepMapped, Address: r.mapped.Address, Device: device}); err != nil {
+	if err := r.report(ctx, helper.Progress{Step: helper.StepMapped, Address: r.mapped.Address, Device: device}); err != nil {
 		return err
 	}
 	// I6: the file system is not touched until the cluster knows which client to cut off.
@@ -130,7 +130,7 @@ func (r *run) volume(ctx context.Context) error {
 		}
 	}
 	r.record.Storage.Took = clock.Since(ctx, began) // saved with the container's init
-	return r.report(ctx, worker.Progress{Step: worker.StepMounted})
+	return r.report(ctx, helper.Progress{Step: helper.StepMounted})
 }
 
 // keep finishes an activation once the device is mapped, because Pacemaker mounts it.
@@ -152,7 +152,7 @@ func (r *run) keep(ctx context.Context, loop Loop) error {
 	if err := r.ready(ctx); err != nil {
 		return err
 	}
-	if err := r.report(ctx, worker.Progress{Step: worker.StepPromoted}); err != nil {
+	if err := r.report(ctx, helper.Progress{Step: helper.StepPromoted}); err != nil {
 		return err
 	}
 	if loop != nil {
@@ -185,7 +185,7 @@ const maxCephTimeout = 20 * time.Second
 
 // mapWithRetries maps the image. If Ceph gives no response, it tries again for as long as the plan allows, and
 // gives Ceph more time for each response. Nothing is left of an attempt that failed.
-func (r *run) mapWithRetries(ctx context.Context) (worker.Mapped, error) {
+func (r *run) mapWithRetries(ctx context.Context) (helper.Mapped, error) {
 	began := clock.Now(ctx)
 	for {
 		mapped, err := r.mapRolledBack(ctx)
@@ -288,7 +288,7 @@ func (r *run) container(ctx context.Context) error {
 	if err := r.ready(ctx); err != nil {
 		return err
 	}
-	return r.report(ctx, worker.Progress{Step: worker.StepStarted, InitPID: init.PID, HaltSignal: signal})
+	return r.report(ctx, helper.Progress{Step: helper.StepStarted, InitPID: init.PID, HaltSignal: signal})
 }
 
 // link creates the service's device link. Pacemaker's Filesystem agent compares it with the mounted

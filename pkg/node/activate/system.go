@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
 )
 
@@ -152,7 +152,7 @@ func NewStream(in io.Reader, out io.Writer) *Stream {
 }
 
 func readGo(lines *bufio.Reader) error {
-	var answer worker.Go
+	var answer helper.Go
 	line, err := lines.ReadBytes('\n')
 	if err == nil {
 		err = json.Unmarshal(line, &answer)
@@ -167,7 +167,7 @@ func readGo(lines *bufio.Reader) error {
 }
 
 // Report implements Caller.
-func (s *Stream) Report(p worker.Progress) error {
+func (s *Stream) Report(p helper.Progress) error {
 	if err := s.out.Encode(p); err != nil {
 		return fmt.Errorf("write progress: %w", err)
 	}

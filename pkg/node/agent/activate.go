@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -178,7 +178,7 @@ func (r *runner) reportFailedRestart(ctx context.Context, state core.State, gran
 
 // startContainer runs the helper until the container's init runs. contested is true if an old holder's kernel
 // responds for the service's addresses too.
-func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan worker.Plan, spec core.ServiceSpec) (times phaseTimes, contested bool, failure *fault.Failure) {
+func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan helper.Plan, spec core.ServiceSpec) (times phaseTimes, contested bool, failure *fault.Failure) {
 	failed := func(code fault.Code, format string, args ...any) (phaseTimes, bool, *fault.Failure) {
 		return times, false, &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 	}
@@ -192,15 +192,15 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 	if !r.awaitLease(ctx, plan) {
 		return failed(fault.CodeLease, "no lease from the leader within 20 s: heartbeats or their acknowledgements (UDP) are lost; run `keepone doctor`")
 	}
-	helper, err := r.cfg.Starter.Start(ctx, plan)
+	child, err := r.cfg.Starter.Start(ctx, plan)
 	if err != nil {
 		return failed(fault.CodeUnknown, "%v", err)
 	}
-	defer helper.Kill() // does nothing if it has exited
-	var step worker.Step
+	defer child.Kill() // does nothing if it has exited
+	var step helper.Step
 	var noted time.Time // when the progress of a rollback was last committed
 	for {
-		p, open, err := clock.Receive(ctx, helper.Progress())
+		p, open, err := clock.Receive(ctx, child.Progress())
 		switch {
 		case err != nil:
 			return failed(fault.CodeUnknown, "did not start within its start limit of %s: %s", spec.StartLimit, unfinishedStep(plan, step))
@@ -215,48 +215,48 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 		r.log.Debug("step", "step", string(p.Step), "took", p.Took)
 		step = p.Step
 		switch step {
-		case worker.StepFailed:
+		case helper.StepFailed:
 			return times, false, p.Failure
-		case worker.StepMapped:
+		case helper.StepMapped:
 			bearer, failure := r.approveMount(ctx, plan, p.Address, duplicate)
 			if failure != nil {
 				return times, false, failure
 			}
 			contested = bearer.OldHolder
-			if err := helper.Go(); err != nil {
+			if err := child.Go(); err != nil {
 				return failed(fault.CodeUnknown, "%v", err)
 			}
-		case worker.StepRollback:
+		case helper.StepRollback:
 			r.setActivity("rolling back the volume")
 			err := r.commitClient(ctx, plan, p.Address) // I6: before the first write
 			if err == nil {
-				err = helper.Go()
+				err = child.Go()
 			}
 			if err != nil {
 				return failed(fault.CodeUnknown, "%v", err)
 			}
-			limit.Extend(ctx, worker.RollbackStall+plan.Limit)
-		case worker.StepRollingBack:
-			limit.Extend(ctx, worker.RollbackStall+plan.Limit) // the helper itself notices when it stalls
+			limit.Extend(ctx, helper.RollbackStall+plan.Limit)
+		case helper.StepRollingBack:
+			limit.Extend(ctx, helper.RollbackStall+plan.Limit) // the helper itself notices when it stalls
 			if clock.Since(ctx, noted) >= noteRollbackEvery {
 				noted = clock.Now(ctx)
 				r.noteRollback(ctx, plan)
 			}
-		case worker.StepPromoted:
+		case helper.StepPromoted:
 			times.storage = clock.Since(ctx, last)
 			return times, contested, nil
-		case worker.StepMounted:
+		case helper.StepMounted:
 			times.storage, last = clock.Since(ctx, last), clock.Now(ctx)
-		case worker.StepStarted:
+		case helper.StepStarted:
 			times.start = clock.Since(ctx, last)
 			return times, contested, nil
-		case worker.StepLease:
+		case helper.StepLease:
 		}
 	}
 }
 
 // noteRollback lets the leader know that the start makes progress.
-func (r *runner) noteRollback(ctx context.Context, plan worker.Plan) {
+func (r *runner) noteRollback(ctx context.Context, plan helper.Plan) {
 	percent := release.LoadRollback(plan.Run, plan.Service)
 	note := core.NoteRollback{Service: plan.Service, Epoch: plan.Epoch, BootID: plan.BootID, Percent: percent}
 	if r.cfg.Replica.State().Level >= core.LevelOf(note) {
@@ -265,7 +265,7 @@ func (r *runner) noteRollback(ctx context.Context, plan worker.Plan) {
 }
 
 // stopFailure returns the failure for a start that was stopped on this node, nil if it was not.
-func stopFailure(here LocalService, plan worker.Plan) *fault.Failure {
+func stopFailure(here LocalService, plan helper.Plan) *fault.Failure {
 	rec := here.Record
 	isThisStart := rec != nil && rec.Epoch == plan.Epoch && rec.Run == plan.Attempt
 	switch {
@@ -280,20 +280,20 @@ func stopFailure(here LocalService, plan worker.Plan) *fault.Failure {
 
 // unfinishedStep names the step that did not finish, and what to do. The helper's own report may come too late:
 // its timeout starts after the agent's.
-func unfinishedStep(plan worker.Plan, last worker.Step) string {
+func unfinishedStep(plan helper.Plan, last helper.Step) string {
 	switch {
-	case plan.Restart || last == worker.StepMounted:
+	case plan.Restart || last == helper.StepMounted:
 		return "its container did not start: see " + filepath.Join(plan.Volume.RunDir, "lxc.log")
-	case last == worker.StepRollback || last == worker.StepRollingBack:
+	case last == helper.StepRollback || last == helper.StepRollingBack:
 		return "its volume is only partly rolled back, and the next start continues the rollback: " + plan.Volume.LookAt()
-	case last == worker.StepMapped:
+	case last == helper.StepMapped:
 		return "the check of its file system, or the mount, did not finish: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)"
 	}
 	return "its volume could not be mapped: " + plan.Volume.Hangs()
 }
 
 // awaitLease waits until the guard has a live lease for the grant (I4).
-func (r *runner) awaitLease(ctx context.Context, plan worker.Plan) bool {
+func (r *runner) awaitLease(ctx context.Context, plan helper.Plan) bool {
 	ctx, cancel := clock.WithTimeout(ctx, leaseTimeout)
 	defer cancel()
 	for !r.cfg.Leased(plan.Service, plan.Epoch) {
@@ -306,7 +306,7 @@ func (r *runner) awaitLease(ctx context.Context, plan worker.Plan) bool {
 
 // approveMount lets the helper mount the volume. Before that the storage client must be committed with the grant
 // (I6), and no other host may respond for the service's addresses.
-func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address string, duplicate <-chan AddressOwner) (AddressOwner, *fault.Failure) {
+func (r *runner) approveMount(ctx context.Context, plan helper.Plan, address string, duplicate <-chan AddressOwner) (AddressOwner, *fault.Failure) {
 	if err := r.commitClient(ctx, plan, address); err != nil {
 		return AddressOwner{}, &fault.Failure{Code: fault.CodeUnknown, Message: err.Error()}
 	}
@@ -322,7 +322,7 @@ func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address str
 
 // commitClient commits the client's address and waits until this node has applied it. After an
 // unknown outcome it tries again until State has the address.
-func (r *runner) commitClient(ctx context.Context, plan worker.Plan, address string) error {
+func (r *runner) commitClient(ctx context.Context, plan helper.Plan, address string) error {
 	if address == "" {
 		return errors.New("the mapper reported no client address")
 	}
@@ -356,7 +356,7 @@ func (r *runner) withCurrentProbes(spec core.ServiceSpec) core.ServiceSpec {
 }
 
 // awaitHealthy probes the service until it is healthy.
-func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan worker.Plan, times *phaseTimes) *fault.Failure {
+func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan helper.Plan, times *phaseTimes) *fault.Failure {
 	began := clock.Now(ctx)
 	var last error
 	var volume fullVolume

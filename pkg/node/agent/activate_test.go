@@ -9,8 +9,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -141,20 +141,20 @@ func TestNoLease(t *testing.T) {
 func TestFailedActivation(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
-		script  []worker.Progress
+		script  []helper.Progress
 		stopped release.Result
 		want    string
 	}{
-		{"fails", []worker.Progress{
-			{Step: worker.StepLease},
-			{Step: worker.StepFailed, Failure: &fault.Failure{Code: fault.CodeImageEmpty, Message: "image has size 0"}},
+		{"fails", []helper.Progress{
+			{Step: helper.StepLease},
+			{Step: helper.StepFailed, Failure: &fault.Failure{Code: fault.CodeImageEmpty, Message: "image has size 0"}},
 		}, release.Result{}, "vacated 5: image has size 0"},
-		{"ends without a result", []worker.Progress{{Step: worker.StepLease}}, release.Result{}, "vacated 5: the activation process exited without a result; see the journal of keeponed"},
-		{"names no client", []worker.Progress{
-			{Step: worker.StepLease},
-			{Step: worker.StepMapped},
+		{"ends without a result", []helper.Progress{{Step: helper.StepLease}}, release.Result{}, "vacated 5: the activation process exited without a result; see the journal of keeponed"},
+		{"names no client", []helper.Progress{
+			{Step: helper.StepLease},
+			{Step: helper.StepMapped},
 		}, release.Result{}, "vacated 5: the mapper reported no client address"},
-		{"can't vacate", []worker.Progress{{Step: worker.StepLease}}, release.Result{Contained: true, Reasons: []string{"unmount: busy"}}, "contained 5: the activation process exited without a result; see the journal of keeponed; unmount: busy"},
+		{"can't vacate", []helper.Progress{{Step: helper.StepLease}}, release.Result{Contained: true, Reasons: []string{"unmount: busy"}}, "contained 5: the activation process exited without a result; see the journal of keeponed; unmount: busy"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -245,8 +245,8 @@ func TestNeverAnswersWithoutVolume(t *testing.T) {
 }
 
 func TestAHangingLUNIsNoFaultOfCeph(t *testing.T) {
-	plan := worker.Plan{Volume: storage.Volume{Spec: core.VolumeSpec{LUN: core.LUNPrefix + "6001"}}}
-	for _, last := range []worker.Step{worker.StepLease, worker.StepRollingBack} {
+	plan := helper.Plan{Volume: storage.Volume{Spec: core.VolumeSpec{LUN: core.LUNPrefix + "6001"}}}
+	for _, last := range []helper.Step{helper.StepLease, helper.StepRollingBack} {
 		if text := unfinishedStep(plan, last); !strings.Contains(text, "multipath -ll") || strings.Contains(strings.ToLower(text), "ceph") {
 			t.Errorf("after %s: %s", last, text)
 		}
@@ -257,7 +257,7 @@ func TestAHangingLUNIsNoFaultOfCeph(t *testing.T) {
 // too late, because its limit starts later.
 func TestHangsWhileStarting(t *testing.T) {
 	const late = "did not start within its start limit of 20s: "
-	steps := []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepMapped, Address: client}, {Step: worker.StepMounted}}
+	steps := []helper.Progress{{Step: helper.StepLease}, {Step: helper.StepMapped, Address: client}, {Step: helper.StepMounted}}
 	for n, want := range []string{
 		"its volume could not be mapped: Ceph hangs, or is very slow; check `ceph status`",
 		"its volume could not be mapped: Ceph hangs, or is very slow; check `ceph status`",

@@ -11,8 +11,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -29,12 +29,12 @@ type Replica interface {
 // Starter runs an activation in a helper process inside the service's cgroup.
 type Starter interface {
 	// Start starts the helper. The progress channel is closed when the helper has exited.
-	Start(ctx context.Context, plan worker.Plan) (Activation, error)
+	Start(ctx context.Context, plan helper.Plan) (Activation, error)
 }
 
 // Activation is a running helper.
 type Activation interface {
-	Progress() <-chan worker.Progress
+	Progress() <-chan helper.Progress
 	Go() error // lets the helper continue after StepMapped
 	Kill()     // kills the helper; a stop must follow
 }

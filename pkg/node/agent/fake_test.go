@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -46,8 +46,8 @@ type testNode struct {
 	stopResult          release.Result // returned by Stop; the zero value takes everything down
 	stopContainerResult release.Result // returned by StopContainer; likewise
 
-	plans           []worker.Plan
-	progress        []worker.Progress // of the next activation; StepMapped waits for Go
+	plans           []helper.Plan
+	progress        []helper.Progress // of the next activation; StepMapped waits for Go
 	hangs           bool              // the helper never ends
 	helper          *fakeHelper       // of the last start
 	leased          bool
@@ -72,8 +72,8 @@ type testNode struct {
 }
 
 func newTestNode(t *testing.T, g core.Grant) *testNode {
-	b := &testNode{t: t, changed: make(chan struct{}), waiting: make(chan struct{}), leased: true, progress: []worker.Progress{
-		{Step: worker.StepLease}, {Step: worker.StepMapped, Address: client}, {Step: worker.StepMounted}, {Step: worker.StepStarted},
+	b := &testNode{t: t, changed: make(chan struct{}), waiting: make(chan struct{}), leased: true, progress: []helper.Progress{
+		{Step: helper.StepLease}, {Step: helper.StepMapped, Address: client}, {Step: helper.StepMounted}, {Step: helper.StepStarted},
 	}}
 	b.state = core.State{
 		Cluster: "lab",
@@ -99,7 +99,7 @@ func newManagedTestNode(t *testing.T, g core.Grant) *testNode {
 	b := newTestNode(t, g)
 	b.state.Spec.Manager, b.claimed = core.ManagerPacemaker, true
 	if g.Stage == core.StagePromoted {
-		b.progress = []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepMapped, Address: client}, {Step: worker.StepPromoted}}
+		b.progress = []helper.Progress{{Step: helper.StepLease}, {Step: helper.StepMapped, Address: client}, {Step: helper.StepPromoted}}
 	}
 	return b
 }
@@ -443,24 +443,24 @@ func (b *testNode) units(ctx context.Context, _ core.ServiceName) Unit {
 // fakeHelper is a fake activation.
 type fakeHelper struct {
 	b        *testNode
-	progress chan worker.Progress
+	progress chan helper.Progress
 	gone     chan struct{}
 	killed   chan struct{}
 	once     sync.Once
 }
 
-func (b *testNode) Start(_ context.Context, p worker.Plan) (Activation, error) {
+func (b *testNode) Start(_ context.Context, p helper.Plan) (Activation, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.record("start %d/%d", p.Epoch, p.Attempt)
 	b.plans = append(b.plans, p)
-	h := &fakeHelper{b: b, progress: make(chan worker.Progress, 16), gone: make(chan struct{}, 1), killed: make(chan struct{})}
+	h := &fakeHelper{b: b, progress: make(chan helper.Progress, 16), gone: make(chan struct{}, 1), killed: make(chan struct{})}
 	b.helper = h
 	go h.work(p, b.progress, b.hangs)
 	return h, nil
 }
 
-func (h *fakeHelper) work(plan worker.Plan, script []worker.Progress, hangs bool) {
+func (h *fakeHelper) work(plan helper.Plan, script []helper.Progress, hangs bool) {
 	defer close(h.progress)
 	for _, p := range script {
 		select {
@@ -472,7 +472,7 @@ func (h *fakeHelper) work(plan worker.Plan, script []worker.Progress, hangs bool
 		h.effect(plan, p.Step)
 		h.b.mu.Unlock()
 		h.progress <- p
-		if p.Step != worker.StepMapped && p.Step != worker.StepRollback {
+		if p.Step != helper.StepMapped && p.Step != helper.StepRollback {
 			continue
 		}
 		select {
@@ -486,31 +486,31 @@ func (h *fakeHelper) work(plan worker.Plan, script []worker.Progress, hangs bool
 	}
 }
 
-func (h *fakeHelper) effect(plan worker.Plan, step worker.Step) {
+func (h *fakeHelper) effect(plan helper.Plan, step helper.Step) {
 	b := h.b
 	switch step {
-	case worker.StepLease:
+	case helper.StepLease:
 		here := LocalService{Record: &release.Record{Service: one, Epoch: plan.Epoch, BootID: plan.BootID, Run: plan.Attempt}}
 		if plan.Restart {
 			here.Facts, here.Record.Storage = b.here.Facts, b.here.Record.Storage
 		}
 		b.here = here
-	case worker.StepMapped:
+	case helper.StepMapped:
 		b.here.Facts.MapperAlive = true
-	case worker.StepPromoted:
+	case helper.StepPromoted:
 		b.here.Record.Storage.ExternalMount = true
-	case worker.StepMounted:
+	case helper.StepMounted:
 		if !plan.Restart {
 			b.record("mount")
 		}
 		b.here.Facts.Mounted = true
-	case worker.StepStarted:
+	case helper.StepStarted:
 		b.here.Facts.InitAlive = true
-	case worker.StepFailed:
+	case helper.StepFailed:
 	}
 }
 
-func (h *fakeHelper) Progress() <-chan worker.Progress { return h.progress }
+func (h *fakeHelper) Progress() <-chan helper.Progress { return h.progress }
 
 func (h *fakeHelper) Go() error {
 	h.b.mu.Lock()

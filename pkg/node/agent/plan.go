@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/sshgate"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -147,21 +147,21 @@ func stepForStaged(g core.Grant, here LocalService) Step {
 }
 
 // plan returns the request for the activation helper.
-func (r *runner) plan(s core.State, g core.Grant) (worker.Plan, bool) {
+func (r *runner) plan(s core.State, g core.Grant) (helper.Plan, bool) {
 	spec := s.Spec.Service(r.name)
 	if spec == nil {
-		return worker.Plan{}, false
+		return helper.Plan{}, false
 	}
 	p := r.cfg.Paths
 	cgroup := filepath.Join(p.Cgroups, string(r.name))
-	return worker.Plan{
+	return helper.Plan{
 		Run: p.Run, Service: r.name, Epoch: g.Epoch, BootID: g.BootID, Attempt: g.Run,
 		Volume: storage.Volume{
 			Ceph: p.Ceph, Spec: spec.Volume,
 			Mount: filepath.Join(p.Volumes, string(r.name)), RunDir: release.Dir(p.Run, r.name),
 		},
 		Takeover:  Takeover(s, r.name, g.Epoch),
-		Container: worker.Container{Name: string(r.name), Network: spec.Network, Link: linkName(r.name), Shares: spec.Shares, SSHGate: sshGate(s, r.name)},
+		Container: helper.Container{Name: string(r.name), Network: spec.Network, Link: linkName(r.name), Shares: spec.Shares, SSHGate: sshGate(s, r.name)},
 		Cgroup:    filepath.Join(cgroup, "run"), MapCgroup: filepath.Join(cgroup, "map"),
 		Limit: spec.StartLimit, Rollback: s.RollsBack(r.name), StopLimit: spec.StopLimit, Stage: g.Stage,
 		CephPatience: min(cephPatience(s), spec.StartLimit/2), // the start itself needs time too
@@ -194,8 +194,8 @@ func cephPatience(s core.State) time.Duration {
 }
 
 // Takeover lists the storage clients that this holder must cut off before it takes the lock (I6).
-func Takeover(s core.State, name core.ServiceName, epoch core.Epoch) worker.Takeover {
-	t := worker.Takeover{Epoch: epoch}
+func Takeover(s core.State, name core.ServiceName, epoch core.Epoch) helper.Takeover {
+	t := helper.Takeover{Epoch: epoch}
 	seen := map[netip.Addr]bool{}
 	for _, c := range s.Services[name].LostClients {
 		t.Addresses = append(t.Addresses, c.Addresses...)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 // TestRollbackMayTakeLong: the limit of a start counts from the last progress of the rollback. The
@@ -18,20 +18,20 @@ func TestRollbackMayTakeLong(t *testing.T) {
 		starts bool
 	}{
 		"makes progress": {time.Second, true},
-		"stalls":         {worker.RollbackStall + starting + time.Second, false},
+		"stalls":         {helper.RollbackStall + starting + time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				b := newTestNode(t, starts(5))
 				b.state.Level = core.Level
-				rollback := []worker.Progress{{Step: worker.StepRollback, Address: "10.0.0.1:0/76"}}
+				rollback := []helper.Progress{{Step: helper.StepRollback, Address: "10.0.0.1:0/76"}}
 				const steps = 30
 				for range steps {
-					rollback = append(rollback, worker.Progress{Step: worker.StepRollingBack, Took: starting})
+					rollback = append(rollback, helper.Progress{Step: helper.StepRollingBack, Took: starting})
 				}
 				b.progress = slices.Insert(b.progress, 1, rollback...)
 				b.progress[len(rollback)+1].Took = test.silent
-				events := b.run(steps*starting + worker.RollbackStall + 3*starting)
+				events := b.run(steps*starting + helper.RollbackStall + 3*starting)
 				if got := slices.Contains(events, "started 5/1"); got != test.starts {
 					t.Errorf("started %t: %q", got, events)
 				}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // staged is a grant with separate resources for volume and container.
@@ -48,7 +48,7 @@ func (b *testNode) change(f func(h *LocalService)) {
 }
 
 // raising has the steps of a helper that starts a container on a mounted volume.
-var raising = []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepStarted}}
+var raising = []helper.Progress{{Step: helper.StepLease}, {Step: helper.StepStarted}}
 
 // TestNotClaimed: a grant without a claim is returned at once. That is no failure.
 func TestNotClaimed(t *testing.T) {
@@ -138,7 +138,7 @@ func TestPromotion(t *testing.T) {
 func TestPromotionFails(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		b := newManagedTestNode(t, core.Grant{Node: self, BootID: bootID, Epoch: 5, Phase: core.PhaseStarting, Run: 1, Stage: core.StagePromoted, Staged: true})
-		b.progress = []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &fault.Failure{Message: "image has size 0"}}}
+		b.progress = []helper.Progress{{Step: helper.StepLease}, {Step: helper.StepFailed, Failure: &fault.Failure{Message: "image has size 0"}}}
 		wantSaid(t, b.run(time.Second), "start 5/1", "stop 5/1", "vacated 5: image has size 0")
 	})
 }
@@ -163,9 +163,9 @@ func TestStartContainer(t *testing.T) {
 // TestStartContainerFails: one failure is reported with its reason, the volume stays, and nothing
 // is retried without an order.
 func TestStartContainerFails(t *testing.T) {
-	for name, script := range map[string][]worker.Progress{
-		"not mounted":      {{Step: worker.StepFailed, Failure: &fault.Failure{Code: fault.CodeBusy, Message: "not mounted"}}},
-		"after its record": {{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &fault.Failure{Message: "not mounted"}}},
+	for name, script := range map[string][]helper.Progress{
+		"not mounted":      {{Step: helper.StepFailed, Failure: &fault.Failure{Code: fault.CodeBusy, Message: "not mounted"}}},
+		"after its record": {{Step: helper.StepLease}, {Step: helper.StepFailed, Failure: &fault.Failure{Message: "not mounted"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -9,15 +9,15 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func TestInitEnds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		b := newTestNode(t, in(core.PhaseRunning, 5, 1))
 		b.runs(5, 1)
-		b.progress = []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepStarted}}
+		b.progress = []helper.Progress{{Step: helper.StepLease}, {Step: helper.StepStarted}}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := b.start(ctx)
 		synctest.Wait()
@@ -40,9 +40,9 @@ func TestInitEnds(t *testing.T) {
 
 // TestRestartFails: the volume stays, and nothing is retried without the leader's order.
 func TestRestartFails(t *testing.T) {
-	for name, script := range map[string][]worker.Progress{
-		"before its record": {{Step: worker.StepFailed, Failure: &fault.Failure{Message: "no lease"}}},
-		"after its record":  {{Step: worker.StepLease}, {Step: worker.StepFailed, Failure: &fault.Failure{Message: "no lease"}}},
+	for name, script := range map[string][]helper.Progress{
+		"before its record": {{Step: helper.StepFailed, Failure: &fault.Failure{Message: "no lease"}}},
+		"after its record":  {{Step: helper.StepLease}, {Step: helper.StepFailed, Failure: &fault.Failure{Message: "no lease"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -35,7 +35,7 @@ type LocksDone struct {
 
 // helperLocks implements Locks with a process for each call, which is killed when ctx is done.
 type helperLocks struct {
-	helpers worker.Helpers
+	helpers helper.Helpers
 	ceph    storage.Ceph
 }
 

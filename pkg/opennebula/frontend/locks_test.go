@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 )
 
@@ -20,17 +20,17 @@ func TestResultOfTheLocksHelper(t *testing.T) {
 	}{
 		"it responds":             {"echo '{" + owners + "}'", true, ""},
 		"it fails halfway":        {"echo '{" + owners + `,"Failure":{"Message":"no such image"}}'`, true, "no such image"},
-		"it exits without a word": {"exit 1", false, worker.ErrControl.Error()},
+		"it exits without a word": {"exit 1", false, helper.ErrControl.Error()},
 		"it can't start":          {"", false, "start the helper for Ceph"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			helper := filepath.Join(t.TempDir(), "helper")
+			child := filepath.Join(t.TempDir(), "helper")
 			if c.script != "" {
-				if err := os.WriteFile(helper, []byte("#!/bin/sh\nread job\n"+c.script+"\n"), 0o755); err != nil {
+				if err := os.WriteFile(child, []byte("#!/bin/sh\nread job\n"+c.script+"\n"), 0o755); err != nil {
 					t.Fatal(err)
 				}
 			}
-			got, err := helperLocks{helpers: worker.Helpers{Binary: helper}}.Owners(t.Context(), []string{"vms/one-1"})
+			got, err := helperLocks{helpers: helper.Helpers{Binary: child}}.Owners(t.Context(), []string{"vms/one-1"})
 			if slices.Contains(got["vms/one-1"], "10.0.0.1:0/7") != c.hasOwners || !accesstest.ErrorContains(err, c.fails) {
 				t.Errorf("%v, %v", got, err)
 			}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -48,7 +48,7 @@ type FenceDone struct {
 
 // helperFence implements storagefence.Ceph with a process for each call, which is killed when its context is done.
 type helperFence struct {
-	helpers worker.Helpers
+	helpers helper.Helpers
 	ceph    storage.Ceph
 }
 
@@ -107,15 +107,15 @@ func forLostHost(settings storage.Ceph) storage.Ceph {
 }
 
 // runCephHelper runs a helper process for one job, and returns its only line. The helper is killed when ctx is done.
-func runCephHelper[Done any](ctx context.Context, helpers worker.Helpers, name string, job any) (Done, error) {
-	helper, err := worker.StartJob[Done](ctx, helpers, name, job)
+func runCephHelper[Done any](ctx context.Context, helpers helper.Helpers, name string, job any) (Done, error) {
+	child, err := helper.StartJob[Done](ctx, helpers, name, job)
 	if err != nil {
 		var none Done
 		return none, fmt.Errorf("start the helper for Ceph: %w", err)
 	}
-	defer helper.Kill()
-	done, err := helper.Next(ctx, func(Done) worker.Outcome { return worker.Outcome{Done: true} })
-	if errors.Is(err, worker.ErrInterrupted) {
+	defer child.Kill()
+	done, err := child.Next(ctx, func(Done) helper.Outcome { return helper.Outcome{Done: true} })
+	if errors.Is(err, helper.ErrInterrupted) {
 		return done, errors.New("timed out waiting for Ceph")
 	}
 	return done, err

@@ -19,7 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -42,7 +42,7 @@ type Node struct {
 	Log      *slog.Logger
 	Stderr   io.Writer // for other programs
 
-	Helpers    worker.Helpers
+	Helpers    helper.Helpers
 	Ceph       storage.Ceph // for helpers; it follows CephUser
 	CephUser   *storage.CephUser
 	Containers *container.Containers
@@ -76,7 +76,7 @@ type Cluster struct {
 	View         func(core.State) core.View // what this node sees of the others
 	VerifyQuorum func(context.Context) error
 	Survey       func(context.Context) (api.Ceph, error) // queries Ceph's layout
-	AskCeph      func(context.Context, worker.Request) (worker.Response, error)
+	AskCeph      func(context.Context, helper.Request) (helper.Response, error)
 	TimeBMCs     func(context.Context) []readiness.BMCTimes
 	DecideNow    func() // wakes the leader's loop
 	ReportNow    func() // sends this node's report to the leader
@@ -93,7 +93,7 @@ type Offers struct {
 	// Refresh lists functions that renew the feature's part of the facts for `keepone doctor`. Each needs its own timeout.
 	Refresh []func(context.Context, *api.Facts)
 	// BeforeStart lists functions that may change the plan of an activation. A failover waits for them.
-	BeforeStart []func(*worker.Plan)
+	BeforeStart []func(*helper.Plan)
 	// PlannedWork lists functions that report whether a feature has taken machines out of use on purpose.
 	PlannedWork []func(*core.State) bool
 	// OnBattery returns the names of the UPSes that run on their batteries.

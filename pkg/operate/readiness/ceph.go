@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
@@ -28,9 +28,9 @@ const (
 	osdsTimeout = 10 * time.Second
 )
 
-// Connection is a connection to Ceph. *worker.Control implements it with a helper process, which may hang.
+// Connection is a connection to Ceph. *helper.Control implements it with a helper process, which may hang.
 type Connection interface {
-	Do(ctx context.Context, r worker.Request) (worker.Response, error)
+	Do(ctx context.Context, r helper.Request) (helper.Response, error)
 	Close()
 }
 
@@ -80,11 +80,11 @@ func (c *Ceph) Timeout() time.Duration {
 // CutOff blocks the storage clients of a lost holder, see storage.CutOff.
 func (c *Ceph) CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error) {
 	cutter := c.cutter(order.Volume)
-	var answer worker.Response
+	var answer helper.Response
 	err := c.cutOffs.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
-		answer, err = cutter.Do(ctx, worker.Request{Limit: limit, CutOff: &order})
+		answer, err = cutter.Do(ctx, helper.Request{Limit: limit, CutOff: &order})
 		if reconnects(cutter, err) { // retry at once, because a failover is waiting
-			answer, err = cutter.Do(ctx, worker.Request{Limit: limit, CutOff: &order})
+			answer, err = cutter.Do(ctx, helper.Request{Limit: limit, CutOff: &order})
 			reconnects(cutter, err)
 		}
 		return err
@@ -114,7 +114,7 @@ func (c *Ceph) cutter(volume core.VolumeSpec) Connection {
 // warm opens the connection that a fence will use, so that the first fence does not wait for it.
 func (c *Ceph) warm(ctx context.Context, volume core.VolumeSpec) {
 	_ = c.inspections.Run(ctx, func(ctx context.Context, limit time.Duration) error {
-		_, err := c.cutter(volume).Do(ctx, worker.Request{Limit: limit, Inspect: &worker.Inspect{Volume: volume}})
+		_, err := c.cutter(volume).Do(ctx, helper.Request{Limit: limit, Inspect: &helper.Inspect{Volume: volume}})
 		return err
 	})
 }
@@ -127,7 +127,7 @@ func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec) (string, e
 	}
 	ctx, cancel := clock.WithTimeout(ctx, costTimeout)
 	defer cancel()
-	answer, err := c.inspector.Do(ctx, worker.Request{Limit: costTimeout, Costs: costsOf(*node)})
+	answer, err := c.inspector.Do(ctx, helper.Request{Limit: costTimeout, Costs: costsOf(*node)})
 	if err != nil {
 		reconnects(c.inspector, err)
 		return "", err
@@ -175,7 +175,7 @@ func (l lostOSDs) MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string
 func (l lostOSDs) request(ctx context.Context, osds storage.OSDs) ([]string, error) {
 	ctx, cancel := clock.WithTimeout(ctx, osdsTimeout)
 	defer cancel()
-	answer, err := l.Do(ctx, worker.Request{Limit: osdsTimeout, OSDs: &osds})
+	answer, err := l.Do(ctx, helper.Request{Limit: osdsTimeout, OSDs: &osds})
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeNa
 		if g := state.Services[svc.Name].Grant; node == nil || g == nil || g.Node != name {
 			continue
 		}
-		image, err := c.inspect(ctx, worker.Inspect{Volume: svc.Volume}) // a watcher is a sign of life also without the monitors
+		image, err := c.inspect(ctx, helper.Inspect{Volume: svc.Volume}) // a watcher is a sign of life also without the monitors
 		if err != nil {
 			continue
 		}
@@ -212,10 +212,10 @@ func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeNa
 }
 
 // inspect opens an image read-only.
-func (c *Ceph) inspect(ctx context.Context, request worker.Inspect) (storage.Image, error) {
-	var answer worker.Response
+func (c *Ceph) inspect(ctx context.Context, request helper.Inspect) (storage.Image, error) {
+	var answer helper.Response
 	err := c.inspections.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
-		answer, err = c.inspector.Do(ctx, worker.Request{Limit: limit, Inspect: &request})
+		answer, err = c.inspector.Do(ctx, helper.Request{Limit: limit, Inspect: &request})
 		return err
 	})
 	if err != nil {
@@ -239,9 +239,9 @@ func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (storage.Check
 		fresh.Close()
 		c.fresh <- fresh
 	}()
-	var answer worker.Response
+	var answer helper.Response
 	err = c.checks.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
-		answer, err = fresh.Do(ctx, worker.Request{Limit: limit, Check: &worker.Check{Volume: volume}})
+		answer, err = fresh.Do(ctx, helper.Request{Limit: limit, Check: &helper.Check{Volume: volume}})
 		return err
 	})
 	if err != nil {

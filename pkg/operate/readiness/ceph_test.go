@@ -10,14 +10,14 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // slowCeph needs the same time for each request. A request that runs out of time leaves nothing behind.
 type slowCeph time.Duration
 
-func (s slowCeph) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+func (s slowCeph) Do(ctx context.Context, r helper.Request) (helper.Response, error) {
 	needs := time.Duration(s)
 	if r.Limit < needs {
 		needs = r.Limit
@@ -25,12 +25,12 @@ func (s slowCeph) Do(ctx context.Context, r worker.Request) (worker.Response, er
 	select {
 	case <-time.After(needs):
 	case <-ctx.Done():
-		return worker.Response{}, ctx.Err()
+		return helper.Response{}, ctx.Err()
 	}
 	if needs < time.Duration(s) {
-		return worker.Response{}, &fault.Failure{Code: fault.CodeUnknown, Message: "no answer"}
+		return helper.Response{}, &fault.Failure{Code: fault.CodeUnknown, Message: "no answer"}
 	}
-	return worker.Response{CutOff: &storage.CutOffDid{}, Image: &storage.Image{}}, nil
+	return helper.Response{CutOff: &storage.CutOffDid{}, Image: &storage.Image{}}, nil
 }
 
 func (slowCeph) Close() {}
@@ -49,7 +49,7 @@ func TestSlowCeph(t *testing.T) {
 		if got := c.Timeout(); got != storage.CephTimeout {
 			t.Errorf("before a measurement: %v", got)
 		}
-		if _, err := c.inspect(t.Context(), worker.Inspect{}); err != nil || c.Timeout() <= storage.CephTimeout || c.Timeout() > 2*storage.CephTimeout {
+		if _, err := c.inspect(t.Context(), helper.Inspect{}); err != nil || c.Timeout() <= storage.CephTimeout || c.Timeout() > 2*storage.CephTimeout {
 			t.Errorf("after a slow inspection: %v, %v", c.Timeout(), err)
 		}
 	})

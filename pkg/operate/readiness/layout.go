@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -38,7 +38,7 @@ func (c *Ceph) survey(ctx context.Context, spec core.Spec, timeout time.Duration
 	}
 	ctx, cancel := clock.WithTimeout(ctx, timeout)
 	defer cancel()
-	request := worker.Request{Limit: timeout, Survey: &options}
+	request := helper.Request{Limit: timeout, Survey: &options}
 	for _, svc := range spec.Services {
 		if storageOf(svc.Volume).inCeph {
 			request.Survey.Volumes = append(request.Survey.Volumes, svc.Volume)
@@ -80,7 +80,7 @@ func (e *examination) layout(self core.NodeName, found api.Ceph) {
 const upkeepTimeout = 10 * time.Second
 
 // Ask sends a request for planned work on the nodes. No failover waits for it.
-func (c *Ceph) Ask(ctx context.Context, r worker.Request) (worker.Response, error) {
+func (c *Ceph) Ask(ctx context.Context, r helper.Request) (helper.Response, error) {
 	ctx, cancel := clock.WithTimeout(ctx, upkeepTimeout)
 	defer cancel()
 	conn := c.connect() // of its own: a monitor that hangs must not delay the checks of the storage

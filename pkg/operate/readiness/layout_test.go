@@ -13,13 +13,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // TestSurveyUsesPresentCaps: an operator who has changed the key's caps asks again at once.
 func TestSurveyUsesPresentCaps(t *testing.T) {
-	fake := &fakeCeph{caps: worker.Response{Survey: &ceph.Survey{}}}
+	fake := &fakeCeph{caps: helper.Response{Survey: &ceph.Survey{}}}
 	c := NewCeph(fake.connect)
 	defer c.Close()
 	for _, may := range []bool{false, true} {
@@ -28,11 +28,11 @@ func TestSurveyUsesPresentCaps(t *testing.T) {
 			t.Errorf("%+v, %v", found, err)
 		}
 	}
-	fake.caps = worker.Response{Failure: &fault.Failure{Code: fault.CodeCephAway, Message: "no answer"}}
+	fake.caps = helper.Response{Failure: &fault.Failure{Code: fault.CodeCephAway, Message: "no answer"}}
 	if _, err := c.Survey(t.Context(), oneState.Spec); err == nil || !strings.Contains(err.Error(), "no answer") {
 		t.Errorf("Ceph is away: %v", err)
 	}
-	fake.caps = worker.Response{}
+	fake.caps = helper.Response{}
 	if _, err := c.Survey(t.Context(), oneState.Spec); err == nil {
 		t.Error("an empty answer is no error")
 	}
@@ -44,13 +44,13 @@ type slowSurvey struct {
 	delay time.Duration
 }
 
-func (s slowSurvey) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+func (s slowSurvey) Do(ctx context.Context, r helper.Request) (helper.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.Limit)
 	defer cancel()
 	if err := clock.Pause(ctx, s.delay); err != nil {
-		return worker.Response{}, err
+		return helper.Response{}, err
 	}
-	return worker.Response{Survey: &ceph.Survey{}}, nil
+	return helper.Response{Survey: &ceph.Survey{}}, nil
 }
 
 // TestSurveyOnBusyNode: doctor waits for a slow survey, while a query must fail before its caller gives up.

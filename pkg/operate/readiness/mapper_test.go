@@ -12,7 +12,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
@@ -49,9 +49,9 @@ type recordingConnection struct {
 	node *keyedNode
 }
 
-func (c recordingConnection) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+func (c recordingConnection) Do(ctx context.Context, r helper.Request) (helper.Response, error) {
 	if err := ctx.Err(); err != nil {
-		return worker.Response{}, err
+		return helper.Response{}, err
 	}
 	if r.Check != nil {
 		c.node.checkedWith = append(c.node.checkedWith, r.Check.Volume.Mapper)
@@ -138,13 +138,13 @@ func TestChangedKeyring(t *testing.T) {
 	if mapper := n.storage.Mapper(t.Context(), core.VolumeSpec{Mapper: "auto"}); mapper.Name != "librbd" {
 		t.Errorf("a start before the next round uses %+v", mapper)
 	}
-	n.ceph.caps = worker.Response{Failure: &fault.Failure{Code: fault.CodeCephConfig, Message: "the library is too old"}}
+	n.ceph.caps = helper.Response{Failure: &fault.Failure{Code: fault.CodeCephConfig, Message: "the library is too old"}}
 	ready := n.round(t.Context(), "krbd")
 	if ready.MayCutOff() || !strings.Contains(ready.Reason, "the library is too old") || !strings.Contains(ready.Reason, "Linux 6.1.0 can't use") {
 		t.Errorf("with the new key: %+v", ready)
 	}
 	n.setKey(t, cephconf.AES)
-	n.ceph.caps = worker.Response{}
+	n.ceph.caps = helper.Response{}
 	if ready := n.round(t.Context(), "krbd"); !ready.OK {
 		t.Errorf("with the old key again: %+v", ready)
 	}

@@ -10,19 +10,19 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // oldMapCeph is a Ceph that can stall for new clients, while it still responds to a connection with an old OSD map.
 type oldMapCeph struct{ isStalled atomic.Bool }
 
-func (c *oldMapCeph) Do(_ context.Context, r worker.Request) (worker.Response, error) {
+func (c *oldMapCeph) Do(_ context.Context, r helper.Request) (helper.Response, error) {
 	hasOldMap := r.Inspect != nil && !r.Inspect.AsNewClient
 	if c.isStalled.Load() && !hasOldMap {
-		return worker.Response{}, &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph did not respond"}
+		return helper.Response{}, &fault.Failure{Code: fault.CodeCephAway, Message: "Ceph did not respond"}
 	}
-	return worker.Response{Image: &storage.Image{Size: 1}}, nil
+	return helper.Response{Image: &storage.Image{Size: 1}}, nil
 }
 
 func (*oldMapCeph) Close() {}

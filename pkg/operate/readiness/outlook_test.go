@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 // silentCeph counts the requests that time out.
@@ -17,9 +17,9 @@ type silentCeph struct{ requests atomic.Int64 }
 
 func (*silentCeph) Close() {}
 
-func (c *silentCeph) Do(context.Context, worker.Request) (worker.Response, error) {
+func (c *silentCeph) Do(context.Context, helper.Request) (helper.Response, error) {
 	c.requests.Add(1)
-	return worker.Response{}, context.DeadlineExceeded
+	return helper.Response{}, context.DeadlineExceeded
 }
 
 func TestOnlyTheHolderReportsAnOutlook(t *testing.T) {

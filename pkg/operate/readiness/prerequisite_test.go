@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 // failingConnection fails each request with the code that the volume's image or LUN has as its name.
@@ -16,8 +16,8 @@ type failingConnection struct{}
 
 func (failingConnection) Close() {}
 
-func (failingConnection) Do(_ context.Context, r worker.Request) (worker.Response, error) {
-	return worker.Response{}, &fault.Failure{Code: fault.Code(r.Inspect.Volume.Image + r.Inspect.Volume.LUN), Message: "failed"}
+func (failingConnection) Do(_ context.Context, r helper.Request) (helper.Response, error) {
+	return helper.Response{}, &fault.Failure{Code: fault.Code(r.Inspect.Volume.Image + r.Inspect.Volume.LUN), Message: "failed"}
 }
 
 // TestDoctorNamesPrerequisites examines a cluster that `keepone init` has just created.

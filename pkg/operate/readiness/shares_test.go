@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -13,7 +13,7 @@ import (
 func TestNodeWithoutShare(t *testing.T) {
 	for _, optional := range []bool{false, true} {
 		s, ceph := newFakeStorage(t)
-		ceph.caps = worker.Response{Checked: &storage.Checked{}}
+		ceph.caps = helper.Response{Checked: &storage.Checked{}}
 		shares := []core.ShareSpec{{Mount: t.TempDir(), Path: "/one", Source: "nas:/one", Optional: optional}}
 		state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Shares: shares}}}}
 		ready := s.CheckNow(t.Context(), state)["one"]

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
@@ -154,7 +154,7 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	svc.Volume.Mapper = mapper.Name // some checks depend on the client
 	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
-	image, err := s.ceph.inspect(ctx, worker.Inspect{Volume: svc.Volume, AsNewClient: true})
+	image, err := s.ceph.inspect(ctx, helper.Inspect{Volume: svc.Volume, AsNewClient: true})
 	s.recordInspection(svc, err, clock.Now(ctx))
 	if err != nil {
 		return core.Ready{Reason: withKeyProblem(err, kernelErr)}

@@ -10,14 +10,14 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // fakeCeph serves a connection by the caps that the key had when the connection was made, as Ceph
 // does.
 type fakeCeph struct {
-	caps  worker.Response // answer to a check
+	caps  helper.Response // answer to a check
 	image storage.Image
 	asked int // inspections
 }
@@ -26,12 +26,12 @@ func (f *fakeCeph) connect() Connection { return &fakeConnection{ceph: f} }
 
 type fakeConnection struct {
 	ceph *fakeCeph
-	caps *worker.Response
+	caps *helper.Response
 }
 
 func (c *fakeConnection) Close() { c.caps = nil }
 
-func (c *fakeConnection) Do(_ context.Context, r worker.Request) (worker.Response, error) {
+func (c *fakeConnection) Do(_ context.Context, r helper.Request) (helper.Response, error) {
 	if c.caps == nil {
 		caps := c.ceph.caps
 		c.caps = &caps
@@ -39,10 +39,10 @@ func (c *fakeConnection) Do(_ context.Context, r worker.Request) (worker.Respons
 	if r.Inspect != nil {
 		c.ceph.asked++
 		image := c.ceph.image
-		return worker.Response{Image: &image}, nil
+		return helper.Response{Image: &image}, nil
 	}
 	if c.caps.Failure != nil {
-		return worker.Response{}, c.caps.Failure
+		return helper.Response{}, c.caps.Failure
 	}
 	return *c.caps, nil
 }
@@ -71,13 +71,13 @@ func newFakeStorage(t *testing.T) (*Storage, *fakeCeph) {
 func TestChecksConnectAnew(t *testing.T) {
 	s, ceph := newFakeStorage(t)
 	for _, step := range []struct {
-		answer worker.Response
+		answer helper.Response
 		reason string
 	}{
-		{worker.Response{Checked: &storage.Checked{}}, ""},
-		{worker.Response{Failure: &fault.Failure{Code: fault.CodeNoCap, Message: "Ceph refuses pool data"}}, "refuses pool data"},
-		{worker.Response{Checked: &storage.Checked{Full: []string{"data"}}}, "pool data is full"},
-		{worker.Response{Checked: &storage.Checked{}}, ""},
+		{helper.Response{Checked: &storage.Checked{}}, ""},
+		{helper.Response{Failure: &fault.Failure{Code: fault.CodeNoCap, Message: "Ceph refuses pool data"}}, "refuses pool data"},
+		{helper.Response{Checked: &storage.Checked{Full: []string{"data"}}}, "pool data is full"},
+		{helper.Response{Checked: &storage.Checked{}}, ""},
 	} {
 		ceph.caps = step.answer
 		if got := s.CheckNow(t.Context(), oneState)["one"]; got.OK != (step.reason == "") || !strings.Contains(got.Reason, step.reason) {
@@ -89,7 +89,7 @@ func TestChecksConnectAnew(t *testing.T) {
 // TestTargetWithoutStorageProof: a policy that counts on a proof that the target can't give is reported before any failover.
 func TestTargetWithoutStorageProof(t *testing.T) {
 	s, target := newFakeStorage(t)
-	target.caps = worker.Response{Checked: &storage.Checked{NoCutOff: "no PREEMPT AND ABORT"}}
+	target.caps = helper.Response{Checked: &storage.Checked{NoCutOff: "no PREEMPT AND ABORT"}}
 	state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{LUN: core.LUNPrefix + "1"}}}}}
 
 	state.Spec.Fencing = core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofStorage}}

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -45,7 +45,7 @@ type Steward struct {
 	Boot    core.BootID
 	Leads   func() bool
 	View    func(core.State) core.View // of this node
-	AskCeph func(context.Context, worker.Request) (worker.Response, error)
+	AskCeph func(context.Context, helper.Request) (helper.Response, error)
 	// PowerOn powers a node on. known lists the nodes if State may not contain them.
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
 	// PowerOnAfterShutdown is PowerOn for a node that is known to have shut down. It may cycle the node's outlets. If

@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 // restored is a clone that was restored from a backup, unless failed says why not.
@@ -41,7 +41,7 @@ func TestDrill(t *testing.T) {
 		"a driver fails":        {health: slowly(5), drivers: []string{"a"}, failure: "the restored service does not work without a network: a driver of OpenNebula can't start: a"},
 		"the share is away":     {failed: &fault.Failure{Code: fault.CodeBackupTarget, Message: "not mounted"}, prevent: true},
 		"the pool has no room":  {failed: &fault.Failure{Code: fault.CodeVolumeFull, Message: "no room"}, prevent: true},
-		"the helper was killed": {failed: worker.ErrControl, prevent: true},
+		"the helper was killed": {failed: helper.ErrControl, prevent: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

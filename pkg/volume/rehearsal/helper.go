@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -53,13 +53,13 @@ type Restored struct {
 
 // process is a running `helper rehearse`. It implements Clone.
 type process struct {
-	job worker.Job[News]
+	job helper.Job[News]
 	say func(string)
 }
 
 // StartHelper starts the helper process of a rehearsal. The caller must call End.
-func StartHelper(ctx context.Context, h worker.Helpers, job Job, say func(string)) (Clone, error) {
-	started, err := worker.StartJob[News](ctx, h, "rehearse", job)
+func StartHelper(ctx context.Context, h helper.Helpers, job Job, say func(string)) (Clone, error) {
+	started, err := helper.StartJob[News](ctx, h, "rehearse", job)
 	if err != nil {
 		return nil, fmt.Errorf("start rehearsal: %w", err)
 	}
@@ -72,16 +72,16 @@ const cleanupTimeout = 2 * time.Minute
 
 // Started waits until the container has started.
 func (p *process) Started(ctx context.Context) (CloneRun, error) {
-	last, err := p.job.Next(ctx, func(n News) worker.Outcome {
+	last, err := p.job.Next(ctx, func(n News) helper.Outcome {
 		if n.Step != "" {
 			p.say(n.Step)
 		}
-		return worker.Outcome{Done: n.Clone != nil, Failure: n.Failure}
+		return helper.Outcome{Done: n.Clone != nil, Failure: n.Failure}
 	})
 	switch {
-	case errors.Is(err, worker.ErrInterrupted):
+	case errors.Is(err, helper.ErrInterrupted):
 		return CloneRun{}, fmt.Errorf("wait for the clone: %w", context.Cause(ctx))
-	case errors.Is(err, worker.ErrControl):
+	case errors.Is(err, helper.ErrControl):
 		return CloneRun{}, fmt.Errorf("start clone: %w", err)
 	case err != nil:
 		return CloneRun{}, err
@@ -102,14 +102,14 @@ func (p *process) End() error {
 	p.job.CloseInput()
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
-	err := p.job.Wait(ctx, func(n News) worker.Outcome {
-		return worker.Outcome{Done: n.Done, Failure: n.Failure}
+	err := p.job.Wait(ctx, func(n News) helper.Outcome {
+		return helper.Outcome{Done: n.Done, Failure: n.Failure}
 	})
 	switch {
-	case errors.Is(err, worker.ErrInterrupted):
+	case errors.Is(err, helper.ErrInterrupted):
 		p.job.Kill()
-		return fmt.Errorf("remove clone: %w", worker.ErrControl)
-	case errors.Is(err, worker.ErrControl):
+		return fmt.Errorf("remove clone: %w", helper.ErrControl)
+	case errors.Is(err, helper.ErrControl):
 		return fmt.Errorf("remove clone: %w", err)
 	}
 	return err

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/node/activate"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
 // The parts of an activation, in this order.
@@ -27,7 +27,7 @@ type World struct {
 	activate.Mapper
 	activate.Disk
 	activate.Container
-	Plan worker.Plan
+	Plan helper.Plan
 	Up   func() []string // lists what is active, from the kernel for the real parts
 
 	Taken func() // makes another client lock the volume
@@ -65,7 +65,7 @@ func must(t *testing.T, what string, err error) {
 	}
 }
 
-func (w World) mapped(t *testing.T) (worker.Mapped, activate.Loop) {
+func (w World) mapped(t *testing.T) (helper.Mapped, activate.Loop) {
 	t.Helper()
 	m, err := w.Map(t.Context(), w.Plan)
 	must(t, "map", err)
@@ -77,7 +77,7 @@ func (w World) mapped(t *testing.T) (worker.Mapped, activate.Loop) {
 }
 
 // mounted mounts the volume and leaves the device to the mount.
-func (w World) mounted(t *testing.T) (worker.Mapped, activate.Loop) {
+func (w World) mounted(t *testing.T) (helper.Mapped, activate.Loop) {
 	t.Helper()
 	m, loop := w.mapped(t)
 	must(t, "check", w.Check(t.Context(), loop.Name(), w.Plan.Volume.Spec.FS))
@@ -87,7 +87,7 @@ func (w World) mounted(t *testing.T) (worker.Mapped, activate.Loop) {
 	return m, loop
 }
 
-func (w World) unmounted(t *testing.T, m worker.Mapped, loop activate.Loop) {
+func (w World) unmounted(t *testing.T, m helper.Mapped, loop activate.Loop) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -96,7 +96,7 @@ func (w World) unmounted(t *testing.T, m worker.Mapped, loop activate.Loop) {
 }
 
 // unmapped undoes mapped as an activation does. It releases the device again, whoever kept it.
-func (w World) unmapped(t *testing.T, m worker.Mapped, loop activate.Loop) {
+func (w World) unmapped(t *testing.T, m helper.Mapped, loop activate.Loop) {
 	t.Helper()
 	_ = loop.Release()
 	must(t, "clear", loop.Cleared(t.Context()))

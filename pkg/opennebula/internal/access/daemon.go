@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -74,7 +74,7 @@ type Guests struct {
 	Fences      StorageFences
 	// AskCeph queries Ceph about its daemons, and LockedImages returns the disks in some pools whose lock belongs to one of the
 	// addresses. Both are nil without Ceph.
-	AskCeph      func(context.Context, worker.Request) (worker.Response, error)
+	AskCeph      func(context.Context, helper.Request) (helper.Response, error)
 	LockedImages func(ctx context.Context, pools []string, at []netip.Addr) ([]string, error)
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
@@ -48,8 +48,8 @@ func TestFencesNeedCephsConsent(t *testing.T) {
 			l := accesstest.NewLed(t, core.Level)
 			l.Silent["c"] = true
 			s := front(l, "b", false, accesstest.ErrBroken)
-			s.AskCeph = func(context.Context, worker.Request) (worker.Response, error) {
-				return worker.Response{Cost: c.cost}, c.err
+			s.AskCeph = func(context.Context, helper.Request) (helper.Response, error) {
+				return helper.Response{Cost: c.cost}, c.err
 			}
 			s.Call = func(context.Context, core.NodeName, string, any, any) error { return accesstest.ErrBroken }
 			accesstest.RespondToLogins(s.Daemon, "c", func() int { return accesstest.SshFailed })

@@ -12,7 +12,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -79,7 +79,7 @@ func (s *Server) cephNeeds(ctx context.Context, state *core.State, machine core.
 	if spec := state.Spec.Machine(machine); spec != nil && spec.HostName != "" {
 		costs.Names = append(costs.Names, spec.HostName)
 	}
-	response, err := s.AskCeph(ctx, worker.Request{Costs: &costs})
+	response, err := s.AskCeph(ctx, helper.Request{Costs: &costs})
 	if err != nil {
 		return "", err
 	}

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/sshgate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/base/sshgate"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/node/sshgate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 )
 

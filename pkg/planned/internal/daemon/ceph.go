@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -26,7 +26,7 @@ func (d *Daemon) CephHealth(ctx context.Context, state *core.State, names ...cor
 			ask.Nodes = append(ask.Nodes, node)
 		}
 	}
-	answer, err := d.AskCeph(ctx, worker.Request{Health: ask})
+	answer, err := d.AskCeph(ctx, helper.Request{Health: ask})
 	if err != nil || answer.Health == nil {
 		return ceph.Health{}, fmt.Errorf("query Ceph: %w", cmp.Or(err, errEmpty))
 	}
@@ -40,7 +40,7 @@ func (d *Daemon) SetNoOut(ctx context.Context, osds []string, set bool) error {
 	if len(osds) == 0 {
 		return nil
 	}
-	_, err := d.AskCeph(ctx, worker.Request{NoOut: &storage.NoOut{OSDs: osds, Set: set}})
+	_, err := d.AskCeph(ctx, helper.Request{NoOut: &storage.NoOut{OSDs: osds, Set: set}})
 	return err
 }
 
@@ -91,7 +91,7 @@ func (d *Daemon) WhyNeeded(ctx context.Context, state *core.State, view core.Vie
 			costs.Names = append(costs.Names, cmp.Or(node.HostName, string(node.Name)))
 		}
 	}
-	answer, err := d.AskCeph(ctx, worker.Request{Costs: costs})
+	answer, err := d.AskCeph(ctx, helper.Request{Costs: costs})
 	if err != nil || answer.Cost == nil {
 		return "ask Ceph: " + cmp.Or(err, errEmpty).Error()
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
@@ -35,7 +35,7 @@ type Daemon struct {
 	Boot    core.BootID
 	Leads   func() bool
 	View    func(core.State) core.View // of this node
-	AskCeph func(context.Context, worker.Request) (worker.Response, error)
+	AskCeph func(context.Context, helper.Request) (helper.Response, error)
 }
 
 // While returns a loop that polls State while there is work, and otherwise waits for a change.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
@@ -172,14 +172,14 @@ func (c *Cluster) Facts(context.Context) api.Facts {
 	return facts
 }
 
-func (c *Cluster) askCeph(_ context.Context, r worker.Request) (worker.Response, error) {
+func (c *Cluster) askCeph(_ context.Context, r helper.Request) (helper.Response, error) {
 	switch {
 	case r.Costs != nil:
 		cost := &storage.Cost{}
 		if c.CephCost != nil {
 			cost.Reason = c.CephCost(r.Costs.Names)
 		}
-		return worker.Response{Cost: cost}, c.failure("costs")
+		return helper.Response{Cost: cost}, c.failure("costs")
 	case r.Health != nil:
 		health := c.Health
 		for _, node := range r.Health.Nodes {
@@ -187,9 +187,9 @@ func (c *Cluster) askCeph(_ context.Context, r worker.Request) (worker.Response,
 				health.Unflagged = append(health.Unflagged, string(node.Name))
 			}
 		}
-		return worker.Response{Health: &health}, c.failure("health")
+		return helper.Response{Health: &health}, c.failure("health")
 	case c.Fails["noout"]:
-		return worker.Response{}, c.failure("noout")
+		return helper.Response{}, c.failure("noout")
 	case r.NoOut.Set:
 		c.Note("noout %s", r.NoOut.OSDs[0])
 		c.NoOut = append(c.NoOut, r.NoOut.OSDs...)
@@ -197,7 +197,7 @@ func (c *Cluster) askCeph(_ context.Context, r worker.Request) (worker.Response,
 		c.Note("unset %s", r.NoOut.OSDs[0])
 		c.NoOut = slices.DeleteFunc(c.NoOut, func(osd string) bool { return slices.Contains(r.NoOut.OSDs, osd) })
 	}
-	return worker.Response{}, nil
+	return helper.Response{}, nil
 }
 
 // Daemon returns a new keeponed on the present boot of a node. That of a leads.

@@ -19,7 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/apparmor"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
@@ -83,15 +83,15 @@ func mountPoints(spec core.Spec, node core.NodeName, volumes string) []string {
 	return dirs
 }
 
-func runHelper(ctx context.Context, helpers worker.Helpers, request Job) (Result, error) {
+func runHelper(ctx context.Context, helpers helper.Helpers, request Job) (Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, JobTimeout+time.Minute)
 	defer cancel()
-	job, err := worker.StartJob[Result](ctx, helpers, Helper, request)
+	job, err := helper.StartJob[Result](ctx, helpers, Helper, request)
 	if err != nil {
 		return Result{}, fmt.Errorf("start helper: %w", err)
 	}
 	defer job.Leave() // the end of its input stops the helper and its compiler
-	return job.Next(ctx, func(r Result) worker.Outcome { return worker.Outcome{Done: true, Failure: r.Failure} })
+	return job.Next(ctx, func(r Result) helper.Outcome { return helper.Outcome{Done: true, Failure: r.Failure} })
 }
 
 // keeper prepares the profiles on this node.

@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -106,7 +106,7 @@ func (c *testCluster) grant(name core.NodeName) string {
 		s.Services = map[core.ServiceName]core.Service{"one": {Name: "one", Epoch: epoch, Grant: &core.Grant{Node: name, Epoch: epoch}}}
 	})
 	n := c.nodes[name]
-	plan := worker.Plan{Service: "one", Epoch: epoch, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}}
+	plan := helper.Plan{Service: "one", Epoch: epoch, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}}
 	n.beforeStart(&plan)
 	return plan.Volume.Ceph.User
 }
@@ -220,19 +220,19 @@ func (*testCluster) Unseal(sealed string) (text string, err error) {
 }
 
 // connect responds as Ceph does to a client with this keyring.
-func (c *testCluster) connect(_ context.Context, user, path string, r worker.Request) (worker.Response, error) {
+func (c *testCluster) connect(_ context.Context, user, path string, r helper.Request) (helper.Response, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key, err := cephconf.Key(path, user)
 	switch {
 	case err != nil:
-		return worker.Response{}, err
+		return helper.Response{}, err
 	case key != c.users[user]:
-		return worker.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "Ceph refuses to connect"}
+		return helper.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "Ceph refuses to connect"}
 	case r.Check != nil && c.noBlock[user]:
-		return worker.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "the keyring may not blocklist"}
+		return helper.Response{}, &fault.Failure{Code: fault.CodeNoCap, Message: "the keyring may not blocklist"}
 	}
-	return worker.Response{Survey: &ceph.Survey{Access: ceph.Access{MarksDown: !c.noMarking[user]}}}, nil
+	return helper.Response{Survey: &ceph.Survey{Access: ceph.Access{MarksDown: !c.noMarking[user]}}}, nil
 }
 
 func (*testCluster) HasKeyTypes(context.Context) (bool, error) { return true, nil }
@@ -269,8 +269,8 @@ func (c *testCluster) checkAccess() {
 		file, err := config.LoadNode(n.nodeFile)
 		c.must(err)
 		user, path := n.user.Get()
-		_, running := c.connect(c.t.Context(), user, path, worker.Request{})
-		_, restarted := c.connect(c.t.Context(), file.Ceph.User, file.Ceph.Keyring, worker.Request{})
+		_, running := c.connect(c.t.Context(), user, path, helper.Request{})
+		_, restarted := c.connect(c.t.Context(), file.Ceph.User, file.Ceph.Keyring, helper.Request{})
 		if err := errors.Join(running, restarted); err != nil {
 			c.t.Fatalf("%s has no access to Ceph: %v", name, err)
 		}

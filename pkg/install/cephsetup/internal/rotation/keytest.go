@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
@@ -24,20 +24,20 @@ const requestTimeout = 20 * time.Second
 // keyChecks are the parts of the node that a new key must work with.
 type keyChecks struct {
 	// library sends one request to Ceph on a new connection as the user.
-	library func(ctx context.Context, user, keyring string, r worker.Request) (worker.Response, error)
+	library func(ctx context.Context, user, keyring string, r helper.Request) (helper.Response, error)
 	// kernel returns an error if the kernel can't map a volume with a key of the type.
 	kernel func(context.Context, cephconf.Type) error
 }
 
-func realChecks(helpers worker.Helpers, settings storage.Ceph) keyChecks {
+func realChecks(helpers helper.Helpers, settings storage.Ceph) keyChecks {
 	return keyChecks{
-		library: func(ctx context.Context, user, keyring string, r worker.Request) (worker.Response, error) {
+		library: func(ctx context.Context, user, keyring string, r helper.Request) (helper.Response, error) {
 			ctx, cancel := clock.WithTimeout(ctx, requestTimeout+time.Second)
 			defer cancel()
 			candidate := settings.Current()
 			candidate.User = user
 			candidate.Keyring = keyring
-			control := worker.NewControl(helpers, candidate)
+			control := helper.NewControl(helpers, candidate)
 			defer control.Close()
 			r.Limit = requestTimeout
 			return control.Do(ctx, r)
@@ -96,7 +96,7 @@ func (n *node) testKernel(ctx context.Context, state *core.State, key string) er
 
 // testLibrary runs the readiness check of each volume as the new user, and compares its permissions with the current user's.
 func (n *node) testLibrary(ctx context.Context, state *core.State, user, keyring string) error {
-	survey := worker.Request{Survey: &storage.Survey{}}
+	survey := helper.Request{Survey: &storage.Survey{}}
 	for _, svc := range cephServices(&state.Spec) {
 		survey.Survey.Volumes = append(survey.Survey.Volumes, svc.Volume)
 	}
@@ -118,7 +118,7 @@ func (n *node) testLibrary(ctx context.Context, state *core.State, user, keyring
 		}
 	}
 	for _, volume := range survey.Survey.Volumes {
-		_, err := n.checks.library(ctx, user, keyring, worker.Request{Check: &worker.Check{Volume: volume}})
+		_, err := n.checks.library(ctx, user, keyring, helper.Request{Check: &helper.Check{Volume: volume}})
 		var failure *fault.Failure
 		isNotCreatedYet := errors.As(err, &failure) && failure.Code == fault.CodeImageMissing
 		if err != nil && !isNotCreatedYet {

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -183,7 +183,7 @@ func (n *node) readMapping(service core.ServiceName) mapping {
 
 // beforeStart fixes the user of an activation, and records it. A failure is only logged: it must not prevent the
 // start, and a mapping without a record counts as one of the old user.
-func (n *node) beforeStart(plan *worker.Plan) {
+func (n *node) beforeStart(plan *helper.Plan) {
 	if plan.Volume.Spec.LUN != "" {
 		return
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
@@ -29,7 +29,7 @@ func TestOldUserStaysUntilTheSwitchover(t *testing.T) {
 	c.startDaemon("n1", c.nodes["n1"].nodeFile)
 	for _, restart := range []bool{true, false} {
 		n := c.nodes["n1"]
-		n.beforeStart(&worker.Plan{Service: "one", Epoch: 1, Restart: restart, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}})
+		n.beforeStart(&helper.Plan{Service: "one", Epoch: 1, Restart: restart, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}})
 		c.rotate(Options{}, console.ExitUnknown, "mapped with the old key")
 	}
 
@@ -55,7 +55,7 @@ func TestMappingWithoutRecordIsOld(t *testing.T) {
 	n := c.nodes["n1"]
 	c.must(os.Remove(n.mappingPath("one")))
 	c.rotate(Options{}, console.ExitUnknown, "mapped with the old key")
-	n.beforeStart(&worker.Plan{Service: "one", Epoch: 1, Restart: true, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}})
+	n.beforeStart(&helper.Plan{Service: "one", Epoch: 1, Restart: true, Volume: storage.Volume{Ceph: storage.Ceph{}.Following(n.user)}})
 	c.rotate(Options{}, console.ExitUnknown, "mapped with the old key")
 }
 
@@ -199,7 +199,7 @@ func TestUserOfOtherProgramsIsKept(t *testing.T) {
 	c.rotate(Options{}, console.ExitUnknown)
 	c.grant("n3")
 	c.rotate(Options{}, console.ExitDone, "client.libvirt was kept")
-	if _, err := c.connect(t.Context(), "libvirt", shared, worker.Request{}); err != nil {
+	if _, err := c.connect(t.Context(), "libvirt", shared, helper.Request{}); err != nil {
 		t.Error(err)
 	}
 }
