@@ -16,7 +16,7 @@ import (
 
 	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/base/version"
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 

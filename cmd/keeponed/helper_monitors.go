@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/keepone-ha/keepone/cmd/keeponed/app"
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/config"
 )
 
 // helperRestoreMonitors removes the settings that a daemon has left in this node's Ceph monitors. Its argument is the

@@ -8,7 +8,7 @@ import (
 )
 
 // TestSettingLevelsNameFields: a misspelled or removed field must not stay in the table. TestEveryFieldIsDeclared in
-// pkg/cluster/config checks the other direction.
+// pkg/config checks the other direction.
 func TestSettingLevelsNameFields(t *testing.T) {
 	for in, levels := range settingLevels {
 		for name := range levels {

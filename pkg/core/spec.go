@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Spec is the cluster document in the form that core uses. pkg/cluster/config validates it. Every member
+// Spec is the cluster document in the form that core uses. pkg/config validates it. Every member
 // has the same one.
 type Spec struct {
 	Cluster  string
@@ -90,7 +90,7 @@ const (
 // node where it is lower or not defined.
 func ElectionAttribute(service ServiceName) string { return "keepone-" + string(service) }
 
-// Timing contains the intervals and timeouts of failure detection and leases. pkg/cluster/config validates them.
+// Timing contains the intervals and timeouts of failure detection and leases. pkg/config validates them.
 type Timing struct {
 	Heartbeat time.Duration // between two heartbeats of a guard on each link
 	// silence after which a node is suspect, and the leader looks for signs of life
@@ -106,7 +106,7 @@ type Timing struct {
 
 // AckInterval returns how often the leader acknowledges heartbeats. A lease counts from when its
 // heartbeat was sent. If the leader is lost, at least five sixths of the lease less one heartbeat
-// remain. An election takes less, see pkg/cluster/config.
+// remain. An election takes less, see pkg/config.
 func (t Timing) AckInterval() time.Duration { return t.Lease / 6 }
 
 // Late returns the silence after which the leader may read a node's BMC: two heartbeats were missed

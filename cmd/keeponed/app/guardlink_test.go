@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/config"
 )
 
 // TestGuardOfAnotherVersion: after an upgrade the guard restarts before or after the daemon.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/keepone-ha/keepone/pkg/base/program"
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/network/hostnet"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )

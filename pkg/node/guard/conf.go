@@ -135,7 +135,7 @@ func (c *Conf) parseLine(f []string) error {
 	return err
 }
 
-// maxTiming is longer than any timing that pkg/cluster/config accepts. Sums with it do not overflow.
+// maxTiming is longer than any timing that pkg/config accepts. Sums with it do not overflow.
 const maxTiming = uint64(24 * time.Hour)
 
 func parseNanos(s string) (time.Duration, error) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
+	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )

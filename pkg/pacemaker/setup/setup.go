@@ -100,7 +100,7 @@ const (
 	depthProbes = "20"
 )
 
-// New makes the setup. pkg/cluster/config must have checked the spec.
+// New makes the setup. pkg/config must have checked the spec.
 func New(spec core.Spec, o Options) Setup {
 	b := builder{spec: spec, o: o}
 	b.properties()

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/config"
 )
 
 // TestConfiguredCertificate: new files are used without a restart. Files that can't be used are reported, and

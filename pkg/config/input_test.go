@@ -101,7 +101,7 @@ func TestUserInputHiddenPasswords(t *testing.T) {
 
 // TestUserInputExample: the installed example can only be used with other passwords and addresses.
 func TestUserInputExample(t *testing.T) {
-	data, err := os.ReadFile("../../../packaging/deb/cluster.toml")
+	data, err := os.ReadFile("../../packaging/deb/cluster.toml")
 	if err != nil {
 		t.Fatal(err)
 	}

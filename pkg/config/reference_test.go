@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-const referencePage = "../../../docs/settings.md"
+const referencePage = "../../docs/settings.md"
 
 // keyReference is the part of a setting that does not depend on the type of its table.
 type keyReference struct {
@@ -94,7 +94,7 @@ func TestReferencePage(t *testing.T) {
 		return
 	}
 	if os.Getenv("GOLDEN") != "write" {
-		t.Fatal("docs/settings.md is out of date: run GOLDEN=write go test ./pkg/cluster/config")
+		t.Fatal("docs/settings.md is out of date: run GOLDEN=write go test ./pkg/config")
 	}
 	if err := os.WriteFile(referencePage, []byte(page), 0o644); err != nil {
 		t.Fatal(err)
