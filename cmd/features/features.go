@@ -3,18 +3,18 @@
 package features
 
 import (
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
 // Views lists the features that contribute to a status, in the order of its lines and problems.
-var Views = []diagnosis.Feature{
+var Views = []status.Feature{
 	opennebula.Status,
 	opennebula.ProtectionStatus,
 	volume.Status,

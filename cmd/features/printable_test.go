@@ -9,11 +9,11 @@ import (
 	"testing"
 	"unicode"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // taint adds to each text in v characters that clear a terminal, reverse its direction and start a
@@ -47,19 +47,19 @@ func taint(v reflect.Value) {
 // TestTextIsPrintable: text from services, BMCs and other nodes adds no control characters and no
 // lines. JSON has it unchanged.
 func TestTextIsPrintable(t *testing.T) {
-	snapshot := reporttest.Healthy()
+	snapshot := statustest.Healthy()
 	pacemaker.FactsOf.Set(&snapshot.Facts.Extra, &pacemaker.Facts{
 		DC: "b", Corosync: &pacemaker.Corosync{Members: []string{"a"}}, Resources: []pacemaker.ResourceFacts{{ID: "rbd-front", Role: "Promoted", Nodes: []string{"a"}}},
 	})
-	status := diagnosis.NewStatus(snapshot, Views)
-	status.Problems = append(status.Problems, diagnosis.NewStatus(reporttest.Lost(), Views).Problems...)
-	status.Requests = append(status.Requests, diagnosis.Request{What: "drain"})
-	taint(reflect.ValueOf(&status).Elem())
+	st := status.NewStatus(snapshot, Views)
+	st.Problems = append(st.Problems, status.NewStatus(statustest.Lost(), Views).Problems...)
+	st.Requests = append(st.Requests, status.Request{What: "drain"})
+	taint(reflect.ValueOf(&st).Elem())
 	var plain, colour bytes.Buffer
-	if err := report.StatusText(&plain, status, terminal.Style{}); err != nil {
+	if err := report.StatusText(&plain, st, terminal.Style{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := report.StatusText(&colour, status, terminal.Style{Color: true}); err != nil {
+	if err := report.StatusText(&colour, st, terminal.Style{Color: true}); err != nil {
 		t.Fatal(err)
 	}
 	ours := strings.NewReplacer("\x1b[0m", "", "\x1b[1m", "", "\x1b[2m", "", "\x1b[31m", "", "\x1b[32m", "", "\x1b[33m", "")
@@ -74,12 +74,12 @@ func TestTextIsPrintable(t *testing.T) {
 			t.Errorf("%s: a text forges a line:\n%s", name, text)
 		}
 	}
-	b, err := json.Marshal(status.Problems)
+	b, err := json.Marshal(st.Problems)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var back []diagnosis.Problem
-	if err := json.Unmarshal(b, &back); err != nil || !slices.EqualFunc(back, status.Problems, func(a, b diagnosis.Problem) bool { return a.Text == b.Text && a.Next == b.Next }) {
+	var back []status.Problem
+	if err := json.Unmarshal(b, &back); err != nil || !slices.EqualFunc(back, st.Problems, func(a, b status.Problem) bool { return a.Text == b.Text && a.Next == b.Next }) {
 		t.Errorf("JSON changes the text: %v", err)
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/cmd/internal/assess"
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/test/released"
@@ -19,7 +19,7 @@ import (
 
 // outputs contains the type that each command prints with -o json.
 var outputs = map[string]any{
-	"status": diagnosis.Status{}, "history": report.History{}, "doctor": report.DoctorReport{}, "fence list": report.Fences{}, "fence check": diagnosis.FenceCheck{},
+	"status": status.Status{}, "history": report.History{}, "doctor": report.DoctorReport{}, "fence list": report.Fences{}, "fence check": status.FenceCheck{},
 	"what-if": report.WhatIf{}, "status without a daemon": report.LocalStatus{},
 	"volume backup list": volume.BackupList{}, "volume snapshot list": volume.SnapshotList{}, "web token list": web.TokenList{},
 	"notify list": notify.Targets{}, "opennebula setup": opennebula.SetupChecks{}, "opennebula reconcile": opennebula.Repairs{},
@@ -35,7 +35,7 @@ func TestReleasedFields(t *testing.T) {
 		lines = append(lines, fieldLines(command, reflect.TypeOf(output))...)
 	}
 	for _, f := range Views {
-		for path, members := range map[string][]diagnosis.Member{"status.": f.Fields, "status.services[].": f.ServiceFields, "what-if.": f.WhatIfFields} {
+		for path, members := range map[string][]status.Member{"status.": f.Fields, "status.services[].": f.ServiceFields, "what-if.": f.WhatIfFields} {
 			for _, m := range members {
 				name, of := m.Member()
 				lines = append(lines, fieldLines(path+name, of)...)

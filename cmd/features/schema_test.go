@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 const schemaFile = "../../docs/schema.json"
@@ -87,8 +87,8 @@ func TestCommentsNameEveryValue(t *testing.T) {
 		t.Fatalf("only %d kinds of event found", len(kinds))
 	}
 	for comment, values := range map[string][]string{
-		s.fieldComment(reflect.TypeFor[report.Event](), "Kind"):       kinds,
-		s.fieldComment(reflect.TypeFor[diagnosis.Service](), "State"): diagnosis.ServiceStates,
+		s.fieldComment(reflect.TypeFor[report.Event](), "Kind"):    kinds,
+		s.fieldComment(reflect.TypeFor[status.Service](), "State"): status.ServiceStates,
 	} {
 		for _, value := range values {
 			if !strings.Contains(comment, `"`+value+`"`) {
@@ -162,7 +162,7 @@ func (s *source) objectSchema(of reflect.Type) *schema {
 		property.Description = description(field.Name, s.fieldComment(of, field.Name))
 		if name == "schema" {
 			property.Description = "The version of the format"
-			property.Const = diagnosis.Schema
+			property.Const = status.Schema
 		}
 		if !strings.Contains(options, "omit") {
 			object.Required = append(object.Required, name)
@@ -187,13 +187,13 @@ func (s *source) objectSchema(of reflect.Type) *schema {
 }
 
 // featureMembers returns the optional fields that the features add to a type.
-func featureMembers(of reflect.Type) []diagnosis.Member {
-	var members []diagnosis.Member
+func featureMembers(of reflect.Type) []status.Member {
+	var members []status.Member
 	for _, feature := range Views {
 		switch of {
-		case reflect.TypeFor[diagnosis.Status]():
+		case reflect.TypeFor[status.Status]():
 			members = append(members, feature.Fields...)
-		case reflect.TypeFor[diagnosis.Service]():
+		case reflect.TypeFor[status.Service]():
 			members = append(members, feature.ServiceFields...)
 		case reflect.TypeFor[report.WhatIf]():
 			members = append(members, feature.WhatIfFields...)

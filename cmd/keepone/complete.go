@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -97,7 +97,7 @@ func mutedProblems(ctx context.Context, c *console.Console, _ []string) ([]cobra
 	if err != nil {
 		return nil, err
 	}
-	return slices.Sorted(maps.Keys(diagnosis.Mutes(&snapshot.State, snapshot.Facts.Now))), nil
+	return slices.Sorted(maps.Keys(status.Mutes(&snapshot.State, snapshot.Facts.Now))), nil
 }
 
 // eventIDs lists the newest events of the history.

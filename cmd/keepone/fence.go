@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 func fenceCommand(c *console.Console) *cobra.Command {
@@ -92,7 +92,7 @@ func fenceCheckCommand(c *console.Console) *cobra.Command {
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		var found api.FenceCheck
 		err := c.QueryAllNodes(cmd.Context(), api.MethodFenceCheck, &found)
-		check := diagnosis.NewFenceCheck(found, c.Views)
+		check := status.NewFenceCheck(found, c.Views)
 		return result{
 			value: check, problems: check.HasFailed(),
 			text: func(w io.Writer, s terminal.Style) error { return report.FenceCheckText(w, check, s) },

@@ -9,13 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 // defaultHistoryEvents is the number of events that `keepone history` lists without -n and --all.
@@ -83,7 +83,7 @@ func listIncidents(ctx context.Context, c *console.Console, service string, sinc
 	if err != nil {
 		return result{}, err
 	}
-	list := notify.NewIncidentList(snapshot, diagnosis.NewStatus(snapshot, c.Views), core.ServiceName(service), 0)
+	list := notify.NewIncidentList(snapshot, status.NewStatus(snapshot, c.Views), core.ServiceName(service), 0)
 	list.Incidents = newestSince(list.Incidents, since, limit, func(one notify.Incident) time.Time { return one.Began })
 	return result{value: list, text: func(w io.Writer, style terminal.Style) error { return notify.IncidentsText(w, list, style) }}, nil
 }
@@ -97,7 +97,7 @@ func availabilitySummary(ctx context.Context, c *console.Console, service string
 	if service != "" && snapshot.State.Spec.Service(core.ServiceName(service)) == nil {
 		return result{}, console.WrongUsage(fmt.Errorf("there is no service %q: `keepone service list` shows them", service))
 	}
-	s := availability.NewSummary(diagnosis.NewStatus(snapshot, c.Views), service)
+	s := availability.NewSummary(status.NewStatus(snapshot, c.Views), service)
 	return result{value: s, text: func(w io.Writer, style terminal.Style) error { return availability.SummaryText(w, s, style) }}, nil
 }
 

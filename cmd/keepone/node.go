@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
@@ -17,7 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/install/remote"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 func nodeCommand(c *console.Console) *cobra.Command {
@@ -31,13 +31,13 @@ func nodeListCommand(c *console.Console) *cobra.Command {
 		Short:   "List the nodes with their state",
 		Example: "keepone node list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		status, err := fetchStatus(cmd.Context(), c)
+		st, err := fetchStatus(cmd.Context(), c)
 		return result{
 			value: struct {
-				Schema int              `json:"schema"`
-				Nodes  []diagnosis.Node `json:"nodes"`
-			}{diagnosis.Schema, status.Nodes},
-			text: func(w io.Writer, s terminal.Style) error { return report.NodesText(w, status, s) },
+				Schema int           `json:"schema"`
+				Nodes  []status.Node `json:"nodes"`
+			}{status.Schema, st.Nodes},
+			text: func(w io.Writer, s terminal.Style) error { return report.NodesText(w, st, s) },
 		}, err
 	})
 }

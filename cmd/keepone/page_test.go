@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/cmd/features"
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const commandsPage = "../../docs/commands.md"
@@ -116,12 +116,12 @@ func metricsTable(t *testing.T) string {
 
 // coreMetrics returns the metrics that belong to no feature. Package metrics does not export them, so they are read from
 // its calls describe("name", "help", labels...). A test in that package compares the page with the real collector.
-func coreMetrics(t *testing.T) []diagnosis.Metric {
-	paths, err := filepath.Glob("../../pkg/operate/metrics/*.go")
+func coreMetrics(t *testing.T) []status.Metric {
+	paths, err := filepath.Glob("../../pkg/status/metrics/*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var metrics []diagnosis.Metric
+	var metrics []status.Metric
 	for _, path := range paths {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
@@ -132,7 +132,7 @@ func coreMetrics(t *testing.T) []diagnosis.Metric {
 		}
 		for node := range ast.Preorder(file) {
 			if args := describeArguments(node); len(args) >= 2 {
-				metrics = append(metrics, diagnosis.Metric{Name: args[0], Help: args[1], Labels: args[2:]})
+				metrics = append(metrics, status.Metric{Name: args[0], Help: args[1], Labels: args[2:]})
 			}
 		}
 	}

@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 func serviceCommand(c *console.Console) *cobra.Command {
@@ -48,13 +48,13 @@ func serviceListCommand(c *console.Console) *cobra.Command {
 		Short:   "List the services with their state and node",
 		Example: "keepone service list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		status, err := fetchStatus(cmd.Context(), c)
+		st, err := fetchStatus(cmd.Context(), c)
 		return result{
 			value: struct {
-				Schema   int                 `json:"schema"`
-				Services []diagnosis.Service `json:"services"`
-			}{diagnosis.Schema, status.Services},
-			text: func(w io.Writer, s terminal.Style) error { return report.ServicesText(w, status, s) },
+				Schema   int              `json:"schema"`
+				Services []status.Service `json:"services"`
+			}{status.Schema, st.Services},
+			text: func(w io.Writer, s terminal.Style) error { return report.ServicesText(w, st, s) },
 		}, err
 	})
 }

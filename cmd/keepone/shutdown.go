@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // releaseTimeout is how long the cluster may take to record the stop: a report from keeponed, one
@@ -196,7 +196,7 @@ func isShuttingDown(s api.Snapshot, name core.NodeName) bool {
 		return false // an announcement remains after a cancelled shutdown, so a current report overrides it
 	}
 	// Reports are lost with the leader that received them. Announcements are replicated.
-	return diagnosis.WasShutDown(&s.State, name, s.Facts.Now.Add(-seen.Silent))
+	return status.WasShutDown(&s.State, name, s.Facts.Now.Add(-seen.Silent))
 }
 
 // pendingServices returns the wait for the services on other nodes. There is none unless another node shuts down too.

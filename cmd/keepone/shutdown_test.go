@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // TestShutdownUnitTimeout: systemd must wait longer than a stop can take.
@@ -122,7 +122,7 @@ func TestWaitForHolders(t *testing.T) {
 func TestWaitForHoldersWithNewLeader(t *testing.T) {
 	now := core.Time(0).Add(24 * time.Hour)
 	announce := func(s *api.Snapshot, node string, ago time.Duration) {
-		s.State.Tables[diagnosis.ShutdownTable.Name][node] = core.Row{Value: "{}", At: now.Add(-ago)}
+		s.State.Tables[status.ShutdownTable.Name][node] = core.Row{Value: "{}", At: now.Add(-ago)}
 	}
 	for name, tt := range map[string]struct {
 		change func(*api.Snapshot)
@@ -147,7 +147,7 @@ func TestWaitForHoldersWithNewLeader(t *testing.T) {
 			State: core.State{
 				Nodes:    map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}, "c": {Name: "c"}},
 				Services: map[core.ServiceName]core.Service{"front": {Name: "front", Grant: &core.Grant{Node: "a"}}},
-				Tables:   map[core.TableName]map[string]core.Row{diagnosis.ShutdownTable.Name: {}},
+				Tables:   map[core.TableName]map[string]core.Row{status.ShutdownTable.Name: {}},
 			},
 			Facts: api.Facts{
 				Now: now, Quorum: true, Own: map[core.NodeName]api.Own{"c": {ShuttingDown: true}},

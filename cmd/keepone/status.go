@@ -12,14 +12,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 func statusCommand(c *console.Console) *cobra.Command {
@@ -69,12 +69,12 @@ func showStatus(ctx context.Context, c *console.Console, style terminal.Style, o
 }
 
 // fetchStatus queries keeponed for the status.
-func fetchStatus(ctx context.Context, c *console.Console) (diagnosis.Status, error) {
+func fetchStatus(ctx context.Context, c *console.Console) (status.Status, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
-		return diagnosis.Status{}, err
+		return status.Status{}, err
 	}
-	return diagnosis.NewStatus(snapshot, c.Views), nil
+	return status.NewStatus(snapshot, c.Views), nil
 }
 
 // watchStatus shows the status every second until ctx is cancelled, which is not an error.
@@ -111,7 +111,7 @@ func showLocalStatus(ctx context.Context, c *console.Console, style terminal.Sty
 	if err != nil {
 		return err
 	}
-	local := report.LocalStatus{Schema: diagnosis.Schema, Node: string(node.Name), Services: []report.LocalService{}}
+	local := report.LocalStatus{Schema: status.Schema, Node: string(node.Name), Services: []report.LocalService{}}
 	local.Daemon = cause.Error()
 	local.DaemonUnreachable = errors.Is(cause, rpc.ErrNoDaemon)
 	local.NoCluster = console.InNoCluster(node)

@@ -11,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
@@ -148,8 +148,8 @@ func leaderSnapshot(ctx context.Context, c *console.Console) (api.Snapshot, erro
 	if err != nil || snapshot.Facts.Quorum {
 		return snapshot, err
 	}
-	status := diagnosis.NewStatus(snapshot, c.Views)
-	if card, exists := status.Card(diagnosis.KindQuorum); exists && card.Wait {
+	st := status.NewStatus(snapshot, c.Views)
+	if card, exists := st.Card(status.KindQuorum); exists && card.Wait {
 		return snapshot, errElection
 	}
 	return snapshot, fmt.Errorf("%w: this command needs a leader. `keepone status` shows which nodes are unreachable", console.ErrNoQuorum)

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // step is an event of the service front, at a time in seconds.
@@ -30,7 +30,7 @@ func eventsOf(steps ...step) []core.Event {
 		if s.took > 0 {
 			e.Phases = &core.Phases{Detect: s.took}
 		}
-		all = append(all, reporttest.Event(uint64(i+1), s.at, e))
+		all = append(all, statustest.Event(uint64(i+1), s.at, e))
 	}
 	return all
 }
@@ -58,7 +58,7 @@ func TestAvailability(t *testing.T) {
 		},
 	} {
 		state := core.State{History: eventsOf(c.steps...)}
-		a := ledgerOf(&state, history.DecodeAll(state.History), "front").availability(diagnosis.Service{}, reporttest.StartTime.Add(1000*s))
+		a := ledgerOf(&state, history.DecodeAll(state.History), "front").availability(status.Service{}, statustest.StartTime.Add(1000*s))
 		if got := (result{a.Outages, a.Down, a.Planned}); got != c.want || a.Percent != 100-c.want.down/10 {
 			t.Errorf("%s: %+v, want %+v", name, a, c.want)
 		}
@@ -81,7 +81,7 @@ func apply(t *testing.T, s *core.State, v core.View, now time.Time) (commands in
 }
 
 func cluster() (core.State, core.View) {
-	s := reporttest.Healthy()
+	s := statustest.Healthy()
 	s.State.Level, s.Facts.View.Settled, s.Facts.View.Voters = core.Level, true, []core.NodeName{"a", "b", "w"}
 	front := s.State.Services["front"]
 	front.LastHolder = "a"
@@ -104,11 +104,11 @@ func TestOutagesOutlastTheHistory(t *testing.T) {
 		apply(t, &s, v, e.Wall)
 	}
 	l := ledgerOf(&s, history.DecodeAll(s.History), "front")
-	a := l.availability(diagnosis.Service{}, reporttest.StartTime.Add(40*24*time.Hour))
+	a := l.availability(status.Service{}, statustest.StartTime.Add(40*24*time.Hour))
 	if a.Outages < 720 || a.Outages > 730 || a.Down != float64(a.Outages)*10 {
 		t.Errorf("%+v, want about 720 outages of 10 s", a)
 	}
-	if text, _ := json.Marshal(l.trimmed(reporttest.StartTime.Add(40 * 24 * time.Hour))); len(text) > 8<<10 {
+	if text, _ := json.Marshal(l.trimmed(statustest.StartTime.Add(40 * 24 * time.Hour))); len(text) > 8<<10 {
 		t.Errorf("the row has %d bytes", len(text))
 	}
 }
@@ -116,7 +116,7 @@ func TestOutagesOutlastTheHistory(t *testing.T) {
 func TestBlackout(t *testing.T) {
 	for booted, want := range map[string]bool{"a b w": true, "a w": true, "w": false, "b w": false, "": false} {
 		s, v := cluster()
-		if n := apply(t, &s, v, reporttest.StartTime) + apply(t, &s, v, reporttest.StartTime.Add(time.Minute)); n != 1 {
+		if n := apply(t, &s, v, statustest.StartTime) + apply(t, &s, v, statustest.StartTime.Add(time.Minute)); n != 1 {
 			t.Fatalf("%d commands in the first minute", n)
 		}
 		for name := range strings.FieldsSeq(booted) {
@@ -124,7 +124,7 @@ func TestBlackout(t *testing.T) {
 			node.BootID, seen.BootID = "next", "next"
 			s.Nodes[node.Name], v.Nodes[node.Name] = node, seen
 		}
-		apply(t, &s, v, reporttest.StartTime.Add(2*time.Hour))
+		apply(t, &s, v, statustest.StartTime.Add(2*time.Hour))
 		if last := s.History[len(s.History)-1]; (last.Kind == core.EventBlackout) != want || want && last.Phases.Total() != 2*time.Hour {
 			t.Errorf("%q booted: %+v", booted, last)
 		}
@@ -148,7 +148,7 @@ func TestOpenGapOutlastsTheHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
-		a := ledgerOf(&s, history.DecodeAll(events[2:]), "front").availability(diagnosis.Service{}, reporttest.StartTime.Add(1000*time.Second))
+		a := ledgerOf(&s, history.DecodeAll(events[2:]), "front").availability(status.Service{}, statustest.StartTime.Add(1000*time.Second))
 		if a.Down != c.down || a.Planned != c.planned {
 			t.Errorf("%s: %+v", name, a)
 		}
@@ -158,7 +158,7 @@ func TestOpenGapOutlastsTheHistory(t *testing.T) {
 func TestTimeBeforeARecoveryCountsAsABound(t *testing.T) {
 	for lost, want := range map[string]bool{"a w": true, "a": false, "b w": false, "": false} {
 		s, v := cluster()
-		marked := reporttest.StartTime.Add(time.Hour)
+		marked := statustest.StartTime.Add(time.Hour)
 		apply(t, &s, v, marked)
 		for name := range strings.FieldsSeq(lost) {
 			delete(v.Nodes, core.NodeName(name))

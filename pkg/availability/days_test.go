@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 func TestDaysSplitAnOutageAtMidnightAndCountItOnce(t *testing.T) {
@@ -17,7 +17,7 @@ func TestDaysSplitAnOutageAtMidnightAndCountItOnce(t *testing.T) {
 		{From: at(13, 0, 10), To: at(13, 0, 25), Planned: true},
 	}}
 	now := time.UnixMilli(at(14, 3, 0)).In(zone)
-	a := l.availability(diagnosis.Service{}, now)
+	a := l.availability(status.Service{}, now)
 	if a.Down != 1800 || a.Planned != 300 {
 		t.Errorf("down for %v s, and planned for %v s", a.Down, a.Planned)
 	}

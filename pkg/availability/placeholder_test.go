@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/history/historytest"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/test/sim"
 )
 
@@ -59,7 +59,7 @@ func TestFiguresIgnoreWhenTheLedgerWasStored(t *testing.T) {
 	forEachScenario(t, func(t *testing.T, s core.State) {
 		records := history.DecodeAll(s.History)
 		now := records[len(records)-1].Wall
-		want := *ledgerOf(&s, records, "one").availability(diagnosis.Service{}, now)
+		want := *ledgerOf(&s, records, "one").availability(status.Service{}, now)
 		for count := range records {
 			put, err := ledgerTable.Put(&s, "one", ledgerOf(&s, records[:count], "one").trimmed(now))
 			if err != nil {
@@ -67,7 +67,7 @@ func TestFiguresIgnoreWhenTheLedgerWasStored(t *testing.T) {
 			}
 			stored := s
 			stored.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
-			if got := *ledgerOf(&stored, records, "one").availability(diagnosis.Service{}, now); !reflect.DeepEqual(got, want) {
+			if got := *ledgerOf(&stored, records, "one").availability(status.Service{}, now); !reflect.DeepEqual(got, want) {
 				t.Errorf("stored after %d events: %+v, want %+v", count, got, want)
 			}
 		}

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Of is its availability over the last 30 days. Missing if it has never answered.
@@ -36,9 +36,9 @@ type countedGaps struct {
 }
 
 // Status is this feature's part of a status.
-var Status = diagnosis.Feature{ServiceFields: []diagnosis.Member{Of}, Describe: describe}
+var Status = status.Feature{ServiceFields: []status.Member{Of}, Describe: describe}
 
-func describe(snapshot api.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *status.Status) {
 	records := history.DecodeAll(snapshot.State.History)
 	for i := range s.Services {
 		svc := &s.Services[i]
@@ -48,7 +48,7 @@ func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 	}
 }
 
-func (l ledger) availability(svc diagnosis.Service, now time.Time) *Availability {
+func (l ledger) availability(svc status.Service, now time.Time) *Availability {
 	gaps := slices.Clone(l.Gaps)
 	if l.Open != nil {
 		gaps = append(gaps, gap{From: l.Open.From, To: now.UnixMilli(), Planned: l.Open.Planned})
@@ -67,8 +67,8 @@ func (l ledger) availability(svc diagnosis.Service, now time.Time) *Availability
 	for _, g := range counted.planned {
 		planned += g.length()
 	}
-	a.Down = diagnosis.Seconds(down)
-	a.Planned = diagnosis.Seconds(planned)
+	a.Down = status.Seconds(down)
+	a.Planned = status.Seconds(planned)
 	if all := now.Sub(since); all > 0 {
 		a.Percent = math.Floor(max(0, 1-float64(down)/float64(all))*100_000) / 1000 // never rounded up to 100
 	}
@@ -100,8 +100,8 @@ type Service struct {
 }
 
 // NewSummary returns the availability of one service. An empty name means all services.
-func NewSummary(s diagnosis.Status, name string) Summary {
-	sum := Summary{Schema: diagnosis.Schema, Services: []Service{}}
+func NewSummary(s status.Status, name string) Summary {
+	sum := Summary{Schema: status.Schema, Services: []Service{}}
 	for _, svc := range s.Sorted().Services {
 		if name == "" || name == svc.Name {
 			sum.Services = append(sum.Services, Service{svc.Name, Of.Of(svc.Extra)})

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // StartCommand starts a member. Without keepone-shutdown a holder that is rebooted would count as
@@ -51,10 +51,10 @@ func findPrograms() error {
 }
 
 // fetchStatus requests the status from keeponed.
-func fetchStatus(ctx context.Context, c *console.Console) (diagnosis.Status, error) {
+func fetchStatus(ctx context.Context, c *console.Console) (status.Status, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
-		return diagnosis.Status{}, err
+		return status.Status{}, err
 	}
-	return diagnosis.NewStatus(snapshot, c.Views), nil
+	return status.NewStatus(snapshot, c.Views), nil
 }

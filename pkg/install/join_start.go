@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const (
@@ -47,7 +47,7 @@ func startMember(ctx context.Context, c *console.Console, name core.NodeName) er
 
 // awaitOnline waits until the node is online, and each BMC was tested by another node. It prints
 // what it waits for.
-func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (diagnosis.Status, error) {
+func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (status.Status, error) {
 	const every, quiet = 500 * time.Millisecond, 5 * time.Second
 	began := clock.Now(ctx)
 	var online time.Time // zero: not yet
@@ -78,7 +78,7 @@ func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (d
 }
 
 // notReady returns what a new member still waits for.
-func notReady(s diagnosis.Status, name core.NodeName) error {
+func notReady(s status.Status, name core.NodeName) error {
 	if node := statusOf(s, name); node.State != string(core.NodeOnline) {
 		return errors.New("the cluster receives no heartbeat from it")
 	}
@@ -91,25 +91,25 @@ func notReady(s diagnosis.Status, name core.NodeName) error {
 	return nil
 }
 
-// Values of diagnosis.Node.BMC.
+// Values of status.Node.BMC.
 const (
 	bmcReady    = "ready"
 	bmcNone     = "none"
 	bmcNotTried = "not tried"
 )
 
-func statusOf(s diagnosis.Status, name core.NodeName) diagnosis.Node {
+func statusOf(s status.Status, name core.NodeName) status.Node {
 	for _, node := range s.Nodes {
 		if node.Name == string(name) {
 			return node
 		}
 	}
-	return diagnosis.Node{}
+	return status.Node{}
 }
 
 // onlineText returns the last line of a join, which says whether the cluster could fence the new
 // member.
-func onlineText(s diagnosis.Status, name core.NodeName) string {
+func onlineText(s status.Status, name core.NodeName) string {
 	text := fmt.Sprintf("Done: %s is online", name)
 	switch node := statusOf(s, name); node.BMC {
 	case bmcReady:

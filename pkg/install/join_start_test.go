@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // slowDaemon answers from some time on, and its node is online later.
@@ -72,7 +72,7 @@ func TestOnlineText(t *testing.T) {
 	for bmc, want := range map[string]string{
 		bmcReady: "can power it off through its BMC", bmcNone: "It has no BMC", bmcNotTried: "Its BMC was not tested yet", "login refused": "can't power it off: login refused",
 	} {
-		s := diagnosis.Status{Nodes: []diagnosis.Node{{Name: "n1", BMC: bmcReady}, {Name: "n2", BMC: bmc}}}
+		s := status.Status{Nodes: []status.Node{{Name: "n1", BMC: bmcReady}, {Name: "n2", BMC: bmc}}}
 		if have := onlineText(s, "n2"); !strings.HasPrefix(have, "Done: n2 is online") || !strings.Contains(have, want) {
 			t.Errorf("BMC %s: %q, want %q", bmc, have, want)
 		}
@@ -94,20 +94,20 @@ func TestKnownGUIDs(t *testing.T) {
 
 // TestNotReady: join waits until each BMC was tested, because it reports the result.
 func TestNotReady(t *testing.T) {
-	online := func(name, bmc, identity string) diagnosis.Node {
-		return diagnosis.Node{Name: name, State: string(core.NodeOnline), BMC: bmc, Identity: identity}
+	online := func(name, bmc, identity string) status.Node {
+		return status.Node{Name: name, State: string(core.NodeOnline), BMC: bmc, Identity: identity}
 	}
 	for _, row := range []struct {
-		nodes []diagnosis.Node
+		nodes []status.Node
 		ready bool
 	}{
-		{[]diagnosis.Node{online("n1", bmcReady, "checked"), online("n2", bmcNone, "none")}, true},
-		{[]diagnosis.Node{online("n1", bmcReady, "checked"), {Name: "n2", State: "new"}}, false},
-		{[]diagnosis.Node{online("n1", bmcNotTried, bmcNotTried), online("n2", bmcReady, "checked")}, false},
-		{[]diagnosis.Node{online("n1", bmcReady, bmcNotTried), online("n2", bmcReady, "checked")}, false},
-		{[]diagnosis.Node{online("n1", "login refused", bmcNotTried), online("n2", bmcReady, "checked")}, true},
+		{[]status.Node{online("n1", bmcReady, "checked"), online("n2", bmcNone, "none")}, true},
+		{[]status.Node{online("n1", bmcReady, "checked"), {Name: "n2", State: "new"}}, false},
+		{[]status.Node{online("n1", bmcNotTried, bmcNotTried), online("n2", bmcReady, "checked")}, false},
+		{[]status.Node{online("n1", bmcReady, bmcNotTried), online("n2", bmcReady, "checked")}, false},
+		{[]status.Node{online("n1", "login refused", bmcNotTried), online("n2", bmcReady, "checked")}, true},
 	} {
-		if err := notReady(diagnosis.Status{Nodes: slices.Clone(row.nodes)}, "n2"); (err == nil) != row.ready {
+		if err := notReady(status.Status{Nodes: slices.Clone(row.nodes)}, "n2"); (err == nil) != row.ready {
 			t.Errorf("%+v: %v", row.nodes, err)
 		}
 	}

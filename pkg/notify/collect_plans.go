@@ -1,10 +1,10 @@
 package notify
 
 import (
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/history/outage"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // This file handles rolls and the power supply. They report their own progress, so their single steps get no notes. The advice
@@ -85,5 +85,5 @@ func isSideEffectOfShutdown(s *core.State, h outage.History, r history.Record) b
 	}
 	plan, _ := h.Expecting(r.Node, r.ID)
 	isOnLeave := plan != nil && h.ShutdownAt(r.ID) == nil
-	return isOnLeave || diagnosis.WasShutDown(s, r.Node, r.At)
+	return isOnLeave || status.WasShutDown(s, r.Node, r.At)
 }

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // IncidentList is the output of `keepone history --incidents -o json`.
@@ -76,10 +76,10 @@ func (d Downtime) Text() string {
 
 // NewIncidentList returns the incidents in the history of a snapshot. status must be that of the snapshot. An empty service
 // means all services, and limit 0 all incidents.
-func NewIncidentList(snapshot api.Snapshot, status diagnosis.Status, service core.ServiceName, limit int) IncidentList {
+func NewIncidentList(snapshot api.Snapshot, st status.Status, service core.ServiceName, limit int) IncidentList {
 	view := func() core.View { return snapshot.Facts.View }
-	w := &writer{State: snapshot.State, view: view, now: snapshot.Facts.Now, cachedStatus: &status}
-	list := IncidentList{Schema: diagnosis.Schema, Incidents: []Incident{}}
+	w := &writer{State: snapshot.State, view: view, now: snapshot.Facts.Now, cachedStatus: &st}
+	list := IncidentList{Schema: status.Schema, Incidents: []Incident{}}
 	for _, one := range groupIncidents(w, history.DecodeAll(snapshot.State.History), snapshot.Facts.At) {
 		isOfOtherServices := service != "" && len(one.services) > 0 && !slices.Contains(one.services, service)
 		if !isOfOtherServices {
@@ -129,7 +129,7 @@ func (i *incident) addLine(r history.Record, text string) {
 }
 
 func (i *incident) addDowntime(d Downtime, until time.Time) {
-	d.Seconds = diagnosis.Seconds(max(0, until.Sub(d.Since)))
+	d.Seconds = status.Seconds(max(0, until.Sub(d.Since)))
 	i.Down = append(i.Down, d)
 	if d.Open {
 		i.Pending = stillDown

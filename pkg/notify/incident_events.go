@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/history/outage"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // This file assigns the events that are reported by themselves to incidents. Routine events, such as snapshots and changes of
@@ -245,7 +245,7 @@ func (g *grouping) markUnresolved() {
 			continue
 		}
 		delete(g.lostVMs, key)
-		if _, hasCard := g.write.status().Card(diagnosis.CardID(diagnosis.KindGuests, r.Node)); !hasCard {
+		if _, hasCard := g.write.status().Card(status.CardID(status.KindGuests, r.Node)); !hasCard {
 			continue
 		}
 		lost.down.What, lost.down.Open = lost.restOf(r.Node), true

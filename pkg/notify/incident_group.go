@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/history/outage"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // This file assigns planned work, absences of nodes and outages of services to incidents. The widest cause comes first and
@@ -106,7 +106,7 @@ func (g *grouping) endOf(end history.Record) time.Time {
 func (g *grouping) addPlan(p *outage.Plan) {
 	i := g.begin(IncidentPlanned, planTitle(p), p.First)
 	g.ofPlan[p] = i
-	_, hasPowerCard := g.write.status().Card(diagnosis.KindPower) // a UPS can leave the cluster document without an event
+	_, hasPowerCard := g.write.status().Card(status.KindPower) // a UPS can leave the cluster document without an event
 	if p.IsOpen() && (p.Kind == history.PlanRoll || hasPowerCard) {
 		i.markPending("Not over yet")
 	}
@@ -212,7 +212,7 @@ func (g *grouping) addAbsence(a *outage.Absence) {
 func (g *grouping) beginAbsence(a *outage.Absence) *incident {
 	lastHeard, _ := a.LastHeartbeat()
 	loss := a.Loss
-	loss.ShutDown = diagnosis.WasShutDown(&g.write.State, loss.Node, lastHeard)
+	loss.ShutDown = status.WasShutDown(&g.write.State, loss.Node, lastHeard)
 	isUnexplained := loss.Cause().Kind == history.CauseSilence
 	loss.Rebooted = isUnexplained && a.End.What == history.NodeBooted
 	kind := IncidentWarning

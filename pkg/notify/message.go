@@ -9,10 +9,10 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Message is what a target receives.
@@ -55,7 +55,7 @@ func Next(s core.State, view func() core.View, now core.Time, target core.Notify
 }
 
 // NextWithFeatures is Next with the advice that the features give in the status.
-func NextWithFeatures(features []diagnosis.Feature, s core.State, view func() core.View, now core.Time, target core.NotifySpec, d Delivery) (Message, core.Time) {
+func NextWithFeatures(features []status.Feature, s core.State, view func() core.View, now core.Time, target core.NotifySpec, d Delivery) (Message, core.Time) {
 	w := &writer{State: s, view: view, now: now, features: features}
 	return compose(s, unsent(w, history.DecodeAll(s.History), target, d.Event), d)
 }
@@ -78,7 +78,7 @@ func compose(s core.State, notes []note, d Delivery) (Message, core.Time) {
 
 // unsent returns the notes that the target wants and has not received: the most urgent first, then the newest.
 func unsent(w *writer, records []history.Record, target core.NotifySpec, since uint64) []note {
-	mutes := diagnosis.Mutes(&w.State, w.now)
+	mutes := status.Mutes(&w.State, w.now)
 	wanted := slices.DeleteFunc(collect(w, records, since), func(n note) bool {
 		return !target.Wants(n.audience, n.service) || mutes.Of(n.card, n.audience) != nil
 	})

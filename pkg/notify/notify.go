@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const (
@@ -54,7 +54,7 @@ type Config struct {
 	Call    func(ctx context.Context, url string) error
 	Log     *slog.Logger
 	// Features are those of the status, whose advice the messages repeat.
-	Features []diagnosis.Feature
+	Features []status.Feature
 }
 
 // Notifier sends the messages while this node is the leader.

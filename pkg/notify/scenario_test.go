@@ -13,11 +13,11 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/keepone-ha/keepone/cmd/features"
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/test/sim"
 )
 
@@ -81,7 +81,7 @@ func messages(t *testing.T, plan sim.Plan) string {
 		}
 	})
 	b.WriteString("\nkeepone history --incidents\n")
-	incidents := notify.NewIncidentList(newest, diagnosis.NewStatus(newest, features.Views), "", 0)
+	incidents := notify.NewIncidentList(newest, status.NewStatus(newest, features.Views), "", 0)
 	if err := notify.IncidentsText(&b, incidents, terminal.Style{Width: 140}); err != nil {
 		t.Fatal(err)
 	}

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // MethodTest sends a test message from the node that receives the request.
@@ -59,7 +59,7 @@ const failureGracePeriod = 5 * time.Minute
 // NewTargets returns the targets of notifications.
 func NewTargets(snapshot api.Snapshot) Targets {
 	state := snapshot.State
-	list := Targets{Schema: diagnosis.Schema, Targets: []Target{}}
+	list := Targets{Schema: status.Schema, Targets: []Target{}}
 	deliveries := Deliveries(&state)
 	for _, spec := range state.Spec.Notify {
 		t := newTarget(spec.Name, deliveries[spec.Name])
@@ -143,20 +143,20 @@ func TestedText(w io.Writer, tested Tested, style terminal.Style) (failed bool, 
 }
 
 // Status is this feature's part of a status.
-var Status = diagnosis.Feature{
+var Status = status.Feature{
 	Problems: targetProblems,
-	Metrics: []diagnosis.Metric{{
+	Metrics: []status.Metric{{
 		Name: "notify_failing", Help: "1 if the newest message to a notification target could not be delivered.", Labels: []string{"target"},
-		Collect: func(snapshot api.Snapshot, _ diagnosis.Status, gauge diagnosis.Gauge) {
+		Collect: func(snapshot api.Snapshot, _ status.Status, gauge status.Gauge) {
 			for target, delivery := range Deliveries(&snapshot.State) {
-				gauge(diagnosis.Number(delivery.Failure != ""), target)
+				gauge(status.Number(delivery.Failure != ""), target)
 			}
 		},
 	}},
 }
 
 // targetProblems reports targets that have failed for some minutes.
-func targetProblems(snapshot api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+func targetProblems(snapshot api.Snapshot, _ status.Status, list *status.Problems) {
 	deliveries := Deliveries(&snapshot.State)
 	for _, t := range NewTargets(snapshot).Targets {
 		since := deliveries[t.Name].Failing
@@ -168,9 +168,9 @@ func targetProblems(snapshot api.Snapshot, _ diagnosis.Status, list *diagnosis.P
 		if t.Name == core.HeartbeatTarget {
 			about, next = "calls of heartbeat_url fail", "fix the cause. The next call follows within a minute"
 		}
-		list.Report(diagnosis.RankMinor, diagnosis.Finding{
-			Kind: "notify/" + t.Name, Subject: diagnosis.AboutCluster(),
-			Title: diagnosis.Fact("%s since %s", about, terminal.LocalTime(t.Failing)),
+		list.Report(status.RankMinor, status.Finding{
+			Kind: "notify/" + t.Name, Subject: status.AboutCluster(),
+			Title: status.Fact("%s since %s", about, terminal.LocalTime(t.Failing)),
 			Cause: t.Failure,
 			Steps: []string{next},
 		})

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // TestFailingTarget: the status reports a target once it has failed for some minutes.
@@ -22,7 +22,7 @@ func TestFailingTarget(t *testing.T) {
 	}
 	for after, want := range map[time.Duration]int{time.Minute: 0, failureGracePeriod: 2} {
 		var found []string
-		for _, p := range diagnosis.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Quorum: true, At: at.Add(after)}}, []diagnosis.Feature{Status}).Problems {
+		for _, p := range status.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Quorum: true, At: at.Add(after)}}, []status.Feature{Status}).Problems {
 			if strings.Contains(p.Text, " fail since ") && p.Severity == core.SeverityWarning && p.Next != "" {
 				found = append(found, p.Text)
 			}
@@ -36,9 +36,9 @@ func TestFailingTarget(t *testing.T) {
 
 // TestLastCallOfHeartbeat: the list has the newest call, and not the first one that State keeps.
 func TestLastCallOfHeartbeat(t *testing.T) {
-	snapshot, own := reporttest.Healthy(), api.Own{}
-	snapshot.State.Deliveries = map[string]core.Delivery{core.HeartbeatTarget: {Sent: reporttest.StartTime}}
-	OwnCall.Set(&own.Extra, reporttest.StartTime.Add(time.Hour))
+	snapshot, own := statustest.Healthy(), api.Own{}
+	snapshot.State.Deliveries = map[string]core.Delivery{core.HeartbeatTarget: {Sent: statustest.StartTime}}
+	OwnCall.Set(&own.Extra, statustest.StartTime.Add(time.Hour))
 	snapshot.Facts.Own = map[core.NodeName]api.Own{"b": own}
 	if got := NewTargets(snapshot).Targets; len(got) != 1 || got[0].Success != "2026-03-14T03:50:00Z" {
 		t.Errorf("%+v", got)

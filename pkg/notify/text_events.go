@@ -3,12 +3,12 @@ package notify
 import (
 	"fmt"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/history/outage"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // vms reports what has become of the VMs of a lost host. wasReported is set if the target knows that some are down.
@@ -48,11 +48,11 @@ func (w *writer) vmsText(r history.Record, leaderless *outage.Outage) string {
 }
 
 // cardOfVMs returns the card of the status that shows the VMs of a lost host.
-func (w *writer) cardOfVMs(host core.NodeName) (diagnosis.Card, bool) {
+func (w *writer) cardOfVMs(host core.NodeName) (status.Card, bool) {
 	if len(w.features) == 0 {
-		return diagnosis.Card{}, false
+		return status.Card{}, false
 	}
-	return w.status().Card(diagnosis.CardID(diagnosis.KindGuests, host))
+	return w.status().Card(status.CardID(status.KindGuests, host))
 }
 
 // useCardOfVMs gives a note about VMs that are down the words and the advice of the status.

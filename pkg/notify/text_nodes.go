@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/history/outage"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // nodeIsDown reports a node that does not respond, and that held no service.
@@ -16,13 +16,13 @@ func (w *writer) nodeIsDown(a *outage.Absence) note {
 	lastHeard, lastHeardWall := a.LastHeartbeat()
 	when := w.clock(lastHeardWall)
 	loss := a.Loss
-	loss.ShutDown = diagnosis.WasShutDown(&w.State, loss.Node, lastHeard)
+	loss.ShutDown = status.WasShutDown(&w.State, loss.Node, lastHeard)
 
 	n := newNote(core.SeverityWarning, string(loss.Node)+" is down")
 	n.event = a.First.ID
 	n.at = a.First.At
 	n.ready = a.First.At.Add(maxWait)
-	n.card = diagnosis.CardID(diagnosis.KindLost, loss.Node)
+	n.card = status.CardID(status.KindLost, loss.Node)
 	n.clock = when
 	n.what = fmt.Sprintf("At %s %s.", when, loss)
 	n.beginsWithTime = true
@@ -42,7 +42,7 @@ func (w *writer) fenceFails(r history.Record) note {
 	n.event = r.ID
 	n.at = r.At
 	n.ready = r.At.Add(maxWait)
-	n.card = diagnosis.CardID(diagnosis.KindLost, r.Node)
+	n.card = status.CardID(status.KindLost, r.Node)
 	n.clock = w.clock(r.Wall)
 	n.what = fmt.Sprintf("keepone can't prove that %s is off.", r.Node)
 	n.advice = []string{w.running(), fmt.Sprintf("If %[1]s is certainly off: `keepone fence confirm %[1]s`.", r.Node)}
@@ -57,7 +57,7 @@ const shortestBoot = 5 * time.Second
 func (w *writer) nodeIsBack(a *outage.Absence, wasReported bool) note {
 	node := a.Loss.Node
 	n := newNote(core.SeverityInfo, string(node)+" is back")
-	n.card = diagnosis.CardID(diagnosis.KindLost, node)
+	n.card = status.CardID(status.KindLost, node)
 	n.group = group{groupKey{topic: topicNodeBack}, string(node), func(count int, names string) (string, string) {
 		return fmt.Sprintf("%d nodes are back", count), names + " are back."
 	}}

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // problem reports a problem that would affect the next failover. nodeWasDown is set if the problem is with the BMC
@@ -36,7 +36,7 @@ func (w *writer) problem(r history.Record, nodeWasDown bool) note {
 
 func (w *writer) bmcProblem(node core.NodeName, nodeWasDown bool) note {
 	n := newNote(core.SeverityWarning, fmt.Sprintf("BMC of %s can't be used", node))
-	n.card = diagnosis.CardID(diagnosis.KindBMC, node)
+	n.card = status.CardID(status.KindBMC, node)
 	n.what = fmt.Sprintf("If %s hangs now, a failover takes longer or needs manual action.", node)
 	n.advice = []string{w.running(), "`keepone fence check` tests the BMC again."}
 	if nodeWasDown {
@@ -73,7 +73,7 @@ func (w *writer) storageProblem(service core.ServiceName) note {
 
 func (w *writer) storageProblemOfNode(r history.Record) note {
 	n := newNote(core.SeverityWarning, fmt.Sprintf("%s can't take over %s", r.Node, history.Object(w.Spec, r.Service)))
-	n.card = diagnosis.CardID(diagnosis.KindStorage, r.Node)
+	n.card = status.CardID(status.KindStorage, r.Node)
 	n.what = w.running()
 	n.advice = []string{"`keepone doctor` shows what to do."}
 	n.group = group{groupKey{topic: topicStorage, node: r.Node}, string(r.Service), func(count int, names string) (string, string) {
@@ -114,7 +114,7 @@ func (w *writer) beganAt(began history.Record) string {
 func (w *writer) alert(r history.Record, alert history.Alert) note {
 	n := newNote(alert.Severity, alert.Title)
 	n.service = r.Service
-	n.card = diagnosis.CardID(alert.Kind, cmp.Or(string(r.Service), string(r.Node)))
+	n.card = status.CardID(alert.Kind, cmp.Or(string(r.Service), string(r.Node)))
 	n.what = terminal.WithFullStop(r.Text(w.name(r.Service)))
 	if r.Node == "" { // otherwise the text begins with the name of the node
 		n.what = terminal.Capitalize(n.what)

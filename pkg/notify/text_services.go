@@ -5,17 +5,17 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/history/outage"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // cause returns why a service was interrupted.
 func (w *writer) cause(o *outage.Outage) history.Cause {
-	return o.Cause(diagnosis.WasShutDown(&w.State, o.Loss.Node, o.First.At))
+	return o.Cause(status.WasShutDown(&w.State, o.Loss.Node, o.First.At))
 }
 
 // runsAgain reports that a service runs again, or for the first time. first is the event with which users lost

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // TestKinds: every kind of event has a meaning for people. A new kind needs an entry in classes.
@@ -230,7 +230,7 @@ func TestInfoHasItsOwnQuota(t *testing.T) {
 
 func TestMutedProblemSendsNothing(t *testing.T) {
 	s := stateWith(deadBMC)
-	put, err := diagnosis.MuteTable.Put(&s, "bmc/n3", diagnosis.StoredMute{For: time.Hour})
+	put, err := status.MuteTable.Put(&s, "bmc/n3", status.StoredMute{For: time.Hour})
 	s.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
 	if m, _ := nextOf(s, notify.Delivery{}); err != nil || m.Event != 0 {
 		t.Errorf("%+v, %v", m, err)
@@ -260,7 +260,7 @@ func TestMessageAboutOrderlyShutdown(t *testing.T) {
 	if got := text(); !strings.Contains(got, "n3 lost power") {
 		t.Errorf("without an announcement: %q", got)
 	}
-	s.Tables = map[core.TableName]map[string]core.Row{diagnosis.ShutdownTable.Name: {"n3": {Value: "{}", At: s.History[0].At}}}
+	s.Tables = map[core.TableName]map[string]core.Row{status.ShutdownTable.Name: {"n3": {Value: "{}", At: s.History[0].At}}}
 	if got := text(); !strings.Contains(got, "n3 was shut down") || strings.Contains(got, "tomorrow") {
 		t.Errorf("after an announcement: %q", got)
 	}

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // writer writes notes. It knows the current state of the cluster, so that a note can say whether the services run
@@ -17,9 +17,9 @@ type writer struct {
 	view func() core.View
 	now  core.Time
 	// features contribute the cards about VMs, batteries and rolls.
-	features []diagnosis.Feature
+	features []status.Feature
 
-	cachedStatus *diagnosis.Status
+	cachedStatus *status.Status
 }
 
 const (
@@ -79,13 +79,13 @@ func (w *writer) running() string {
 }
 
 // status returns what `keepone status` would show, as far as the leader's view contains it. Notes use its cards.
-func (w *writer) status() diagnosis.Status {
+func (w *writer) status() status.Status {
 	if w.cachedStatus == nil {
 		facts := api.Facts{Quorum: true, View: w.view(), Now: w.now, BMC: map[core.NodeName]string{}}
 		if last := len(w.History) - 1; last >= 0 {
 			facts.At = w.History[last].Wall.Add(w.now.Sub(w.History[last].At))
 		}
-		s := diagnosis.NewStatus(api.Snapshot{State: w.State, Facts: facts}, w.features)
+		s := status.NewStatus(api.Snapshot{State: w.State, Facts: facts}, w.features)
 		w.cachedStatus = &s
 	}
 	return *w.cachedStatus

@@ -1,10 +1,10 @@
 package opennebula
 
 import (
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // AutoSetups contains what keepone needs to keep the setup of each front-end current, by service.
@@ -46,7 +46,7 @@ func NeedsSetup(s *core.State, service core.ServiceName) bool {
 }
 
 // autoSetupProblems reports the front-ends that keepone could not set up by itself.
-func autoSetupProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
+func autoSetupProblems(snapshot api.Snapshot, list *status.Problems) {
 	for _, spec := range snapshot.State.Spec.Services {
 		row, _ := AutoSetups.Get(&snapshot.State, string(spec.Name))
 		isWanted := KeepsSetUp(&snapshot.State, spec.Name) || !spec.HasLogin()
@@ -57,9 +57,9 @@ func autoSetupProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 		if !spec.HasLogin() {
 			step = "add a probe with kind = \"opennebula\" to the service: `keepone config edit`"
 		}
-		list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-			Kind: "setup", Subject: diagnosis.AboutService(spec.Name),
-			Title:  diagnosis.Fact("keepone could not finish its setup in OpenNebula"),
+		list.Report(status.RankAtRisk, status.Finding{
+			Kind: "setup", Subject: status.AboutService(spec.Name),
+			Title:  status.Fact("keepone could not finish its setup in OpenNebula"),
 			Cause:  row.Value.Failure,
 			Effect: "The VMs of a failed host may stay down. keepone keeps trying",
 			Steps:  []string{step},

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // CrashedVMs contains a row for each front-end of which a VM has crashed on a host that stayed up. The holder writes it.
@@ -65,22 +65,22 @@ func namesOfCrashes(crashes []Crash) []string {
 const KindCrashed = "crashed-vms"
 
 // crashAlert waits for longer than a restart takes, because the holder reports a restart itself.
-var crashAlert = diagnosis.Alert{Kind: KindCrashed, Title: "VMs stay down after a crash", After: 30 * time.Second, Check: checkCrashes}
+var crashAlert = status.Alert{Kind: KindCrashed, Title: "VMs stay down after a crash", After: 30 * time.Second, Check: checkCrashes}
 
-func checkCrashes(snapshot api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) bool {
+func checkCrashes(snapshot api.Snapshot, _ status.Status, list *status.Problems) bool {
 	for _, service := range snapshot.State.ServiceNames() {
 		_, restarts := Restarts(&snapshot.State, service)
 		if crashed := CrashedOf(&snapshot.State, service); restarts && len(crashed.Down) > 0 {
-			list.Report(diagnosis.RankAtRisk, crashed.finding(service, snapshot.Facts.Now))
+			list.Report(status.RankAtRisk, crashed.finding(service, snapshot.Facts.Now))
 		}
 	}
 	return true
 }
 
-func (c Crashed) finding(service core.ServiceName, now core.Time) diagnosis.Finding {
-	f := diagnosis.Finding{Kind: KindCrashed, Subject: diagnosis.AboutService(service), Mutable: true}
+func (c Crashed) finding(service core.ServiceName, now core.Time) status.Finding {
+	f := status.Finding{Kind: KindCrashed, Subject: status.AboutService(service), Mutable: true}
 	count := len(c.Down)
-	f.Title = diagnosis.Complete("%d %s down after a crash: %s", count, phrase.Plural(count, "VM is", "VMs are"), listNames(namesOfCrashes(c.Down), count))
+	f.Title = status.Complete("%d %s down after a crash: %s", count, phrase.Plural(count, "VM is", "VMs are"), listNames(namesOfCrashes(c.Down), count))
 	var causes []string
 	for _, wait := range c.Waits {
 		causes = append(causes, wait.Text())

@@ -1,24 +1,24 @@
 package opennebula
 
 import (
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // DriverAlert is raised by the holder of a front-end in which a driver can't start.
-var DriverAlert = diagnosis.Alert{Kind: diagnosis.KindDriver, Title: "A driver of OpenNebula can't start", Check: checkDrivers}
+var DriverAlert = status.Alert{Kind: status.KindDriver, Title: "A driver of OpenNebula can't start", Check: checkDrivers}
 
 // DriverAdvice explains how to find out why a driver in OwnDrivers can't start.
 const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultrc and run `systemctl restart opennebula`. " +
 	"The driver then writes its error to its log in /var/log/one"
 
-func checkDrivers(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkDrivers(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
 	for _, svc := range s.Services {
 		name := core.ServiceName(svc.Name)
 		failed := OwnDrivers.Of(snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra)[name]
-		if len(failed) > 0 && svc.State == diagnosis.StateRunning {
-			list.Report(diagnosis.RankAtRisk, driverProblem(name, failed))
+		if len(failed) > 0 && svc.State == status.StateRunning {
+			list.Report(status.RankAtRisk, driverProblem(name, failed))
 		}
 	}
 	return true
@@ -32,10 +32,10 @@ func DriverFault(failed []string) string {
 	return driverProblem("", failed).Problem().Text
 }
 
-func driverProblem(service core.ServiceName, failed []string) diagnosis.Finding {
-	return diagnosis.Finding{
-		Kind: diagnosis.KindDriver, Subject: diagnosis.AboutService(service),
-		Title: diagnosis.Fact("a driver of OpenNebula can't start, so operations that need it are not carried out"),
+func driverProblem(service core.ServiceName, failed []string) status.Finding {
+	return status.Finding{
+		Kind: status.KindDriver, Subject: status.AboutService(service),
+		Title: status.Fact("a driver of OpenNebula can't start, so operations that need it are not carried out"),
 		Cause: andMore(failed[0], len(failed)),
 		Steps: []string{DriverAdvice},
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 // MethodForecast predicts what would become of the virtual machines of a node: ForecastRequest → []Forecast.

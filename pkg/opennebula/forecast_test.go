@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 func TestForecastPromisesNoStartThatSomethingPrevents(t *testing.T) {

@@ -5,29 +5,29 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // addProblems reports all VMs of the host that are down as one problem, with their reasons and one advice.
-func (h LostHost) addProblems(now core.Time, list *diagnosis.Problems) {
+func (h LostHost) addProblems(now core.Time, list *status.Problems) {
 	switch {
 	case h.Down > 0:
-		list.Report(diagnosis.RankServiceDown, h.downProblem(now))
+		list.Report(status.RankServiceDown, h.downProblem(now))
 	case h.Obstacle != "":
 		f := h.newFinding()
-		f.Title = diagnosis.Its("recovery is blocked")
+		f.Title = status.Its("recovery is blocked")
 		f.Cause = h.Obstacle
 		f.Steps = []string{h.loss.Advice}
 		f.NeedsConfirmation = h.loss.NeedsConfirmation
-		list.Report(diagnosis.RankMinor, f)
+		list.Report(status.RankMinor, f)
 	}
 	if h.Open && h.loss.Uncut != "" {
-		list.Report(diagnosis.RankNotice, diagnosis.Finding{
-			Kind: "locks", Subject: diagnosis.AboutHost(h.Name),
-			Title: diagnosis.Fact("the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken"),
+		list.Report(status.RankNotice, status.Finding{
+			Kind: "locks", Subject: status.AboutHost(h.Name),
+			Title: status.Fact("the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken"),
 			Cause: h.loss.Uncut,
 			Steps: []string{fmt.Sprintf("`keepone opennebula setup %s` checks the permissions", h.Service)},
 		})
@@ -43,14 +43,14 @@ func (h LostHost) explainsAbsence() bool {
 	return len(h.Waits) == 0 || h.loss.WaitsOnlyForOrder() || advisesPowerOn
 }
 
-func (h LostHost) newFinding() diagnosis.Finding {
-	return diagnosis.Finding{Kind: diagnosis.KindGuests, Subject: diagnosis.AboutHost(h.Name), Mutable: true}
+func (h LostHost) newFinding() status.Finding {
+	return status.Finding{Kind: status.KindGuests, Subject: status.AboutHost(h.Name), Mutable: true}
 }
 
 // downProblem returns the finding for the VMs that do not run again yet.
-func (h LostHost) downProblem(now core.Time) diagnosis.Finding {
+func (h LostHost) downProblem(now core.Time) status.Finding {
 	f := h.newFinding()
-	f.Title = diagnosis.Complete("%s", DownText(h.Down, h.DownNames(), h.MayRun()))
+	f.Title = status.Complete("%s", DownText(h.Down, h.DownNames(), h.MayRun()))
 	f.Variant = "down"
 	f.Pressing = true
 	f.FollowsLoss = true
@@ -151,7 +151,7 @@ func (h LostHost) waitsFor(kind WaitsFor) bool {
 func (h LostHost) waitAdvice() []string {
 	var steps []string
 	them := itOrThem(h.Down)
-	powerOn := diagnosis.WithPowerOn("power "+h.Name+" on", h.Name, h.canPowerOn)
+	powerOn := status.WithPowerOn("power "+h.Name+" on", h.Name, h.canPowerOn)
 	switch {
 	case h.waitsFor(ForProof): // its devices do not respond, so keepone can't power it on
 		byHand := "`onevm resched` for " + them
@@ -180,7 +180,7 @@ func (h LostHost) waitAdvice() []string {
 func itOrThem(count int) string { return phrase.Plural(count, "it", "them") }
 
 // printRestarts writes what has become of the VMs of each lost host.
-func printRestarts(p *terminal.Printer, s diagnosis.Status) {
+func printRestarts(p *terminal.Printer, s status.Status) {
 	for _, h := range LostHosts.Of(s.Extra) {
 		switch {
 		case h.Text == "":

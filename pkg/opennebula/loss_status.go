@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// The members of a diagnosis.Status.
+// The members of a status.Status.
 const (
 	// Each node or host whose virtual machines keepone restarts now, or has restarted in the last day.
 	// Missing if there is none.
@@ -56,7 +56,7 @@ const SlowStart = time.Minute
 // shownFor is how long a status has a loss that is over.
 const shownFor = 24 * time.Hour
 
-func describe(snapshot api.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *status.Status) {
 	var lost []LostHost
 	rows := Losses.All(&snapshot.State)
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
@@ -76,7 +76,7 @@ func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 		_, one.isNode = snapshot.State.Nodes[core.NodeName(machine)]
 		one.Running, _ = l.Counts()
 		if one.Running > 0 {
-			one.Seconds = diagnosis.Seconds(l.Times.Ran.Sub(l.Times.Heard))
+			one.Seconds = status.Seconds(l.Times.Ran.Sub(l.Times.Heard))
 		}
 		lost = append(lost, one)
 	}
@@ -86,13 +86,13 @@ func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 	for _, host := range snapshot.State.Spec.Hosts {
 		if _, has := Guards.Get(&snapshot.State, string(host.Name)); has {
 			view := snapshot.Facts.View.Hosts[host.Name]
-			guarded = append(guarded, GuardedHost{Name: string(host.Name), Heard: view.Live == core.LiveOnline, Silent: diagnosis.Seconds(view.Silent)})
+			guarded = append(guarded, GuardedHost{Name: string(host.Name), Heard: view.Live == core.LiveOnline, Silent: status.Seconds(view.Silent)})
 		}
 	}
 	GuardedHosts.Set(&s.Extra, guarded)
 }
 
-func lossProblems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func lossProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	named := map[string]bool{}
 	for _, h := range LostHosts.Of(s.Extra) {
 		if h.loss.IsUnfinished() {
@@ -105,32 +105,32 @@ func lossProblems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Pro
 	unconfirmedProblems(snapshot, list)
 	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
-		host := s.Hosts[slices.IndexFunc(s.Hosts, func(host diagnosis.Host) bool { return host.Name == h.Name })]
+		host := s.Hosts[slices.IndexFunc(s.Hosts, func(host status.Host) bool { return host.Name == h.Name })]
 		_, awaitsPowerOn := snapshot.State.PendingPowerOn(core.NodeName(h.Name)) // that has a finding of its own
 		isExplained := (named[h.Name] && host.Spared == nil) || awaitsPowerOn
 		if !isExplained && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
-			list.Report(diagnosis.RankAtRisk, h.lostProblem(host).WithVerdict(snapshot, host.Spared))
+			list.Report(status.RankAtRisk, h.lostProblem(host).WithVerdict(snapshot, host.Spared))
 		}
 	}
 }
 
 // lostProblem returns the finding for a host that sends no heartbeats. It stays after all its VMs have moved.
-func (h GuardedHost) lostProblem(host diagnosis.Host) diagnosis.Finding {
-	f := diagnosis.Finding{Kind: diagnosis.KindLost, Subject: diagnosis.AboutHost(h.Name), Mutable: true}
-	if host.State == diagnosis.HostFenced || host.State == diagnosis.HostOff {
-		f.Title = diagnosis.It("is powered off, and takes no VMs")
-		f.Steps = []string{diagnosis.WithPowerOn("when it is ready for use, power it on", h.Name, host.CanPowerOn)}
+func (h GuardedHost) lostProblem(host status.Host) status.Finding {
+	f := status.Finding{Kind: status.KindLost, Subject: status.AboutHost(h.Name), Mutable: true}
+	if host.State == status.HostFenced || host.State == status.HostOff {
+		f.Title = status.It("is powered off, and takes no VMs")
+		f.Steps = []string{status.WithPowerOn("when it is ready for use, power it on", h.Name, host.CanPowerOn)}
 		return f
 	}
-	f.Title = diagnosis.Its("guard has sent no heartbeat to the leader").For(h.Silent)
+	f.Title = status.Its("guard has sent no heartbeat to the leader").For(h.Silent)
 	f.Steps = []string{
 		fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name),
-		diagnosis.WithPowerOn("If it is off, power it on", h.Name, host.CanPowerOn),
+		status.WithPowerOn("If it is off, power it on", h.Name, host.CanPowerOn),
 	}
 	return f
 }
 
-func printLosses(p *terminal.Printer, s diagnosis.Status) {
+func printLosses(p *terminal.Printer, s status.Status) {
 	lines := terminal.Printer{Style: p.Style}
 	if guarded := GuardedHosts.Of(s.Extra); len(guarded) > 0 {
 		heard := len(slices.DeleteFunc(slices.Clone(guarded), func(h GuardedHost) bool { return !h.Heard }))
@@ -141,9 +141,9 @@ func printLosses(p *terminal.Printer, s diagnosis.Status) {
 	p.Paragraph(&lines)
 }
 
-var guestsDown = diagnosis.Metric{
+var guestsDown = status.Metric{
 	Name: "guests_down", Help: "Virtual machines of a lost node or host that do not run again yet. Missing once the host is in use and none of them is down.", Labels: []string{"service", "host"},
-	Collect: func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+	Collect: func(_ api.Snapshot, s status.Status, gauge status.Gauge) {
 		for _, h := range LostHosts.Of(s.Extra) {
 			if h.loss.IsUnfinished() {
 				gauge(float64(h.Down), h.Service, h.Name)

@@ -7,16 +7,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // withRow returns a healthy cluster with one row that was written at a time.
 func withRow(t *testing.T, command func(*core.State) (core.SetRow, error), age time.Duration) api.Snapshot {
 	t.Helper()
-	snapshot := reporttest.Healthy()
+	snapshot := statustest.Healthy()
 	row, err := command(&snapshot.State)
 	if err != nil {
 		t.Fatal(err)
@@ -26,13 +26,13 @@ func withRow(t *testing.T, command func(*core.State) (core.SetRow, error), age t
 	return snapshot
 }
 
-func statusOfLoss(t *testing.T, loss Loss, age time.Duration) diagnosis.Status {
+func statusOfLoss(t *testing.T, loss Loss, age time.Duration) status.Status {
 	t.Helper()
 	put := func(s *core.State) (core.SetRow, error) { return Losses.Put(s, LossKey("front", "n1"), loss) }
-	return diagnosis.NewStatus(withRow(t, put, age), []diagnosis.Feature{Status})
+	return status.NewStatus(withRow(t, put, age), []status.Feature{Status})
 }
 
-func problemTexts(s diagnosis.Status) string {
+func problemTexts(s status.Status) string {
 	var texts []string
 	for _, p := range s.Problems {
 		if p.Kind == "guests" || p.Kind == "locks" || p.Kind == "unconfirmed" {
@@ -86,14 +86,14 @@ func TestRemainingVMOutlastsItsLoss(t *testing.T) {
 		t.Errorf("an old loss: %+v", lost)
 	}
 	over.Remaining = Remaining{VMs: []int{7}, Waits: AddWait(nil, ForOperator, "it does not start", 7, "db")}
-	status := statusOfLoss(t, over, 2*shownFor)
-	lost := LostHosts.Of(status.Extra)
+	st := statusOfLoss(t, over, 2*shownFor)
+	lost := LostHosts.Of(st.Extra)
 	if len(lost) != 1 || lost[0].Down != 1 || lost[0].Text != "1 VM of n1 runs again on n2 after 3 s, 1 waits for an operator" {
 		t.Errorf("%+v", lost)
 	}
 	down := -1.0
-	guestsDown.Collect(api.Snapshot{}, status, func(value float64, _ ...string) { down = value })
-	isMutable := slices.ContainsFunc(status.Problems, func(p diagnosis.Problem) bool { return p.Kind == "guests" && p.Mutable })
+	guestsDown.Collect(api.Snapshot{}, st, func(value float64, _ ...string) { down = value })
+	isMutable := slices.ContainsFunc(st.Problems, func(p status.Problem) bool { return p.Kind == "guests" && p.Mutable })
 	if down != 1 || !isMutable {
 		t.Errorf("the metric is %v, and the problem can be muted: %t", down, isMutable)
 	}
@@ -106,14 +106,14 @@ func TestStatusNamesUnconfirmedVMsOfThePresentVolumeOnly(t *testing.T) {
 		service := snapshot.State.Services["front"]
 		service.TurnedBack = core.TurnedBack{Cause: core.TurnRestore, At: turn, Compared: true}
 		snapshot.State.Services["front"] = service
-		if got := problemTexts(diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})); got != want {
+		if got := problemTexts(status.NewStatus(snapshot, []status.Feature{Status})); got != want {
 			t.Errorf("turned at %d: %q, want %q", turn, got, want)
 		}
 		if now := UnconfirmedOf(&snapshot.State, "front"); !now.Has(7) || now.Has(8) != (turn == 6) || now.IsEmpty() {
 			t.Errorf("turned at %d: %+v", turn, now)
 		}
 	}
-	if state := reporttest.Healthy().State; !UnconfirmedOf(&state, "front").IsEmpty() {
+	if state := statustest.Healthy().State; !UnconfirmedOf(&state, "front").IsEmpty() {
 		t.Error("VMs are unconfirmed without a turn of the volume")
 	}
 }
@@ -177,7 +177,7 @@ func TestVMsWaitForTheComparisonAfterARollback(t *testing.T) {
 	service := snapshot.State.Services["front"]
 	service.TurnedBack = core.TurnedBack{Cause: core.TurnRollback, At: 5}
 	snapshot.State.Services["front"] = service
-	got := problemTexts(diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}))
+	got := problemTexts(status.NewStatus(snapshot, []status.Feature{Status}))
 	if !strings.Contains(got, "until it has compared the older database") || strings.Contains(got, loss.Obstacle) {
 		t.Errorf("got %q, want the comparison as the only cause", got)
 	}

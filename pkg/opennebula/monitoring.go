@@ -3,22 +3,22 @@ package opennebula
 import (
 	"fmt"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // OwnUnmonitored lists the front-ends that do not monitor all of their enabled hosts, as reported by their holders.
 const OwnUnmonitored api.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
 
 // MonitoringAlert is raised by the holder of a front-end that does not monitor all of its enabled hosts.
-var MonitoringAlert = diagnosis.Alert{Kind: diagnosis.KindMonitoring, Title: "OpenNebula does not monitor all hosts", Check: checkMonitoring}
+var MonitoringAlert = status.Alert{Kind: status.KindMonitoring, Title: "OpenNebula does not monitor all hosts", Check: checkMonitoring}
 
-func checkMonitoring(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkMonitoring(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
 	for _, svc := range s.Services {
 		name := core.ServiceName(svc.Name)
-		if svc.State == diagnosis.StateRunning {
+		if svc.State == status.StateRunning {
 			OwnUnmonitored.Of(snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra)[name].addProblem(svc.Name, list)
 		}
 	}
@@ -57,17 +57,17 @@ func (u Unmonitored) Steps(service string) []string {
 	return []string{fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", service), "Then: " + MonitoringAdvice(u.Hosts[0])}
 }
 
-func (u Unmonitored) addProblem(service string, list *diagnosis.Problems) {
+func (u Unmonitored) addProblem(service string, list *status.Problems) {
 	if len(u.Hosts) == 0 {
 		return
 	}
-	rank := diagnosis.RankAtRisk
+	rank := status.RankAtRisk
 	if u.Monitored == 0 {
-		rank = diagnosis.RankServiceDown
+		rank = status.RankServiceDown
 	}
-	list.Report(rank, diagnosis.Finding{
-		Kind: diagnosis.KindMonitoring, Subject: diagnosis.AboutService(service),
-		Title:  diagnosis.Fact("%s", u.Headline()),
+	list.Report(rank, status.Finding{
+		Kind: status.KindMonitoring, Subject: status.AboutService(service),
+		Title:  status.Fact("%s", u.Headline()),
 		Cause:  u.Reason,
 		Effect: UnmonitoredMeans,
 		Steps:  u.Steps(service),

@@ -4,27 +4,27 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // KindUnprotected is the kind of problem of a front-end whose VMs would not all restart.
 const KindUnprotected = "unprotected"
 
 // ProtectionAlert is raised by the holder of a front-end, which knows the VMs that it has reported before.
-var ProtectionAlert = diagnosis.Alert{Kind: KindUnprotected, Title: "VMs are not protected", Check: checkProtection}
+var ProtectionAlert = status.Alert{Kind: KindUnprotected, Title: "VMs are not protected", Check: checkProtection}
 
 // ProtectionAdvice is what to do about VMs that are not protected.
 const ProtectionAdvice = "`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template"
 
-func checkProtection(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkProtection(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
 	for _, summary := range Protections.Of(s.Extra) {
 		if isLeftUnprotected(&snapshot.State, summary) {
-			list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-				Kind: KindUnprotected, Subject: diagnosis.AboutService(summary.Service), Variant: KindUnprotected,
-				Title:  diagnosis.Complete("No VM is protected"),
+			list.Report(status.RankAtRisk, status.Finding{
+				Kind: KindUnprotected, Subject: status.AboutService(summary.Service), Variant: KindUnprotected,
+				Title:  status.Complete("No VM is protected"),
 				Cause:  "keepone's setup has not run in OpenNebula",
 				Effect: "keepone restarts no VM if its host fails",
 				Steps: []string{
@@ -37,9 +37,9 @@ func checkProtection(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.
 		if summary.AtRisk == 0 {
 			continue
 		}
-		list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-			Kind: KindUnprotected, Subject: diagnosis.AboutService(summary.Service), Variant: KindUnprotected,
-			Title:  diagnosis.Complete("%d %s not protected", summary.AtRisk, phrase.Plural(summary.AtRisk, "VM is", "VMs are")),
+		list.Report(status.RankAtRisk, status.Finding{
+			Kind: KindUnprotected, Subject: status.AboutService(summary.Service), Variant: KindUnprotected,
+			Title:  status.Complete("%d %s not protected", summary.AtRisk, phrase.Plural(summary.AtRisk, "VM is", "VMs are")),
 			Effect: phrase.Plural(summary.AtRisk, "It may stay down if its host fails", "They may stay down if their host fails"),
 			Steps:  []string{protectionAdvice(&snapshot.State, summary)},
 		})
@@ -66,7 +66,7 @@ func protectionAdvice(s *core.State, summary ProtectionSummary) string {
 }
 
 // addTolerance adds the VMs to the answer whether the cluster can lose a machine.
-func addTolerance(snapshot api.Snapshot, s diagnosis.Status, t *diagnosis.Tolerance) {
+func addTolerance(snapshot api.Snapshot, s status.Status, t *status.Tolerance) {
 	for _, summary := range Protections.Of(s.Extra) {
 		vms := summary.VMs
 		t.CoversVMs = t.CoversVMs || vms.Wanted() > 0
@@ -78,7 +78,7 @@ func addTolerance(snapshot api.Snapshot, s diagnosis.Status, t *diagnosis.Tolera
 			t.Unknown = cmp.Or(t.Unknown, fmt.Sprintf("the protection of %d %s is unknown", vms.Unknown, phrase.Plural(vms.Unknown, "VM", "VMs")))
 		}
 		if vms.Unprotected > 0 {
-			t.Gaps = append(t.Gaps, diagnosis.Gap{
+			t.Gaps = append(t.Gaps, status.Gap{
 				Kind: "vms", Machines: []string{}, Advice: protectionAdvice(&snapshot.State, summary),
 				Reason: fmt.Sprintf("%d %s", vms.Unprotected, phrase.Plural(vms.Unprotected, "VM would not survive the loss of its host", "VMs would not survive the loss of their host")),
 			})

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // VMList is the output of `keepone vm list -o json`.
@@ -30,7 +30,7 @@ type HostList struct {
 
 // NewVMList returns all VMs of the reports, or only those that lack protection.
 func NewVMList(reports []ProtectionReport, onlyLacking bool) VMList {
-	list := VMList{Schema: diagnosis.Schema, Protection: []ProtectionSummary{}, VMs: []VMProtection{}}
+	list := VMList{Schema: status.Schema, Protection: []ProtectionSummary{}, VMs: []VMProtection{}}
 	for _, r := range reports {
 		list.Protection = append(list.Protection, r.Summary)
 		for _, vm := range r.VMs {
@@ -44,7 +44,7 @@ func NewVMList(reports []ProtectionReport, onlyLacking bool) VMList {
 
 // NewHostList returns the hosts of the reports.
 func NewHostList(reports []ProtectionReport) HostList {
-	list := HostList{Schema: diagnosis.Schema, Protection: []ProtectionSummary{}, Hosts: []HostProtection{}}
+	list := HostList{Schema: status.Schema, Protection: []ProtectionSummary{}, Hosts: []HostProtection{}}
 	for _, r := range reports {
 		list.Protection = append(list.Protection, r.Summary)
 		list.Hosts = append(list.Hosts, r.Hosts...)

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Protections is the protection of the VMs of each front-end for which keepone restarts them, or should. Missing if there is none.
@@ -55,12 +55,12 @@ func ProtectionBasis(s *core.State, service core.ServiceName) string {
 
 // ProtectionStatus is the part of a status about the protection of VMs. It is separate from Status, so that its line
 // does not push the lines about a lost host off a small screen.
-var ProtectionStatus = diagnosis.Feature{
-	Fields: []diagnosis.Member{Protections}, Describe: describeProtection, Print: printProtection, Metrics: protectionMetrics,
-	Tolerance: addTolerance, Alerts: []diagnosis.Alert{ProtectionAlert},
+var ProtectionStatus = status.Feature{
+	Fields: []status.Member{Protections}, Describe: describeProtection, Print: printProtection, Metrics: protectionMetrics,
+	Tolerance: addTolerance, Alerts: []status.Alert{ProtectionAlert},
 }
 
-func describeProtection(snapshot api.Snapshot, s *diagnosis.Status) {
+func describeProtection(snapshot api.Snapshot, s *status.Status) {
 	var all []ProtectionSummary
 	for _, service := range snapshot.State.ServiceNames() {
 		_, restarts := Restarts(&snapshot.State, service)
@@ -93,11 +93,11 @@ func currentProtection(snapshot api.Snapshot, service core.ServiceName) Protecti
 	case reading.Basis != ProtectionBasis(&snapshot.State, service):
 		return UnknownProtection(service, "the cluster has changed since the last check")
 	}
-	reading.Summary.Age = diagnosis.Seconds(age)
+	reading.Summary.Age = status.Seconds(age)
 	return reading.Summary
 }
 
-func printProtection(p *terminal.Printer, s diagnosis.Status) {
+func printProtection(p *terminal.Printer, s status.Status) {
 	all := Protections.Of(s.Extra)
 	for _, summary := range all {
 		if summary.Unknown == "" && summary.VMs.Wanted() == 0 {
@@ -148,20 +148,20 @@ func (s ProtectionSummary) Text() string {
 	return text
 }
 
-var protectionMetrics = []diagnosis.Metric{
+var protectionMetrics = []status.Metric{
 	{
 		Name: "protection_known", Labels: []string{"service"},
 		Help: "1 if the protection of the VMs is known. Otherwise the other metrics about protection are missing.",
-		Collect: func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+		Collect: func(_ api.Snapshot, s status.Status, gauge status.Gauge) {
 			for _, summary := range Protections.Of(s.Extra) {
-				gauge(diagnosis.Number(summary.Unknown == ""), summary.Service)
+				gauge(status.Number(summary.Unknown == ""), summary.Service)
 			}
 		},
 	},
 	{
 		Name: "protection_vms", Labels: []string{"service", "protection"},
 		Help: "Running VMs by their protection: protected, bmc-only, storage-only, unprotected, unknown or excluded.",
-		Collect: collectKnown(func(s ProtectionSummary, gauge diagnosis.Gauge) {
+		Collect: collectKnown(func(s ProtectionSummary, gauge status.Gauge) {
 			gauge(float64(s.VMs.Protected), s.Service, string(ProtectionFull))
 			gauge(float64(s.VMs.BMCOnly), s.Service, string(ProtectionBMCOnly))
 			gauge(float64(s.VMs.StorageOnly), s.Service, string(ProtectionStorageOnly))
@@ -173,18 +173,18 @@ var protectionMetrics = []diagnosis.Metric{
 	{
 		Name: "protection_vms_at_risk", Labels: []string{"service"},
 		Help:    "VMs that are unprotected or whose storage fence is broken, unless planned work or a lost host explains that.",
-		Collect: collectKnown(func(s ProtectionSummary, gauge diagnosis.Gauge) { gauge(float64(s.AtRisk), s.Service) }),
+		Collect: collectKnown(func(s ProtectionSummary, gauge status.Gauge) { gauge(float64(s.AtRisk), s.Service) }),
 	},
 	{
 		Name: "protection_critical_hosts", Labels: []string{"service"},
 		Help:    "Hosts whose loss would stop the front-end, or leave VMs down that are not tied to their host.",
-		Collect: collectKnown(func(s ProtectionSummary, gauge diagnosis.Gauge) { gauge(float64(s.CriticalHosts), s.Service) }),
+		Collect: collectKnown(func(s ProtectionSummary, gauge status.Gauge) { gauge(float64(s.CriticalHosts), s.Service) }),
 	},
 }
 
 // collectKnown returns a collector that skips the front-ends without a current result.
-func collectKnown(collect func(ProtectionSummary, diagnosis.Gauge)) func(api.Snapshot, diagnosis.Status, diagnosis.Gauge) {
-	return func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+func collectKnown(collect func(ProtectionSummary, status.Gauge)) func(api.Snapshot, status.Status, status.Gauge) {
+	return func(_ api.Snapshot, s status.Status, gauge status.Gauge) {
 		for _, summary := range Protections.Of(s.Extra) {
 			if summary.Unknown == "" {
 				collect(summary, gauge)

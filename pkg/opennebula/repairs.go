@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // MethodReconcile finds what OpenNebula has to repair, and repairs it: Reconcile → Progress lines →
@@ -101,7 +101,7 @@ type Repair struct {
 
 // NewRepairs returns the report for a daemon's response.
 func NewRepairs(service core.ServiceName, found Reconciled) Repairs {
-	r := Repairs{Schema: diagnosis.Schema, Service: string(service), Findings: []Repair{}}
+	r := Repairs{Schema: status.Schema, Service: string(service), Findings: []Repair{}}
 	for _, f := range found.Findings {
 		r.Findings = append(r.Findings, Repair{
 			f.Host, string(f.Node), f.VM, f.Name, f.State, f.Reason, f.Command, string(f.Needs), f.Done, f.Failure, f.Text(),

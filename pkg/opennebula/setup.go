@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 // The methods for OpenNebula's host hook. The service's holder handles them.
@@ -53,7 +53,7 @@ type SetupChecks struct {
 
 // NewSetupChecks returns the report for a daemon's response.
 func NewSetupChecks(service core.ServiceName, done SetupDone) SetupChecks {
-	r := SetupChecks{Schema: diagnosis.Schema, Service: string(service), Checks: []report.Check{}}
+	r := SetupChecks{Schema: status.Schema, Service: string(service), Checks: []report.Check{}}
 	for _, check := range done.Checks {
 		r.Checks = append(r.Checks, report.Check{Node: string(done.Node), Name: check.What, OK: check.OK, Text: check.Text, Note: check.Note})
 		if !check.OK {

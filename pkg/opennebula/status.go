@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // What the holder of a front-end reports about it, in api.Own.
@@ -25,13 +25,13 @@ const (
 )
 
 // Status is this feature's part of a status.
-var Status = diagnosis.Feature{
-	Fields: []diagnosis.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []diagnosis.Member{Forecasts},
-	Describe: describe, Problems: problems, Print: printLosses, Metrics: []diagnosis.Metric{guestsDown},
-	Alerts: []diagnosis.Alert{DriverAlert, MonitoringAlert, crashAlert},
+var Status = status.Feature{
+	Fields: []status.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []status.Member{Forecasts},
+	Describe: describe, Problems: problems, Print: printLosses, Metrics: []status.Metric{guestsDown},
+	Alerts: []status.Alert{DriverAlert, MonitoringAlert, crashAlert},
 }
 
-func problems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	lossProblems(snapshot, s, list)
 	stoppedProblems(snapshot, list)
 	autoSetupProblems(snapshot, list)
@@ -39,35 +39,35 @@ func problems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problem
 		own := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra
 		name := core.ServiceName(svc.Name)
 		if left := OwnRepairs.Of(own)[name]; left.Count > 0 {
-			list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-				Kind: "repair", Subject: diagnosis.AboutService(name),
-				Title: diagnosis.Fact("a failure has left something to repair in OpenNebula"),
+			list.Report(status.RankAtRisk, status.Finding{
+				Kind: "repair", Subject: status.AboutService(name),
+				Title: status.Fact("a failure has left something to repair in OpenNebula"),
 				Cause: andMore(left.First, left.Count),
 				Steps: []string{"`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe"},
 			})
 		}
 		awaitsRepair := snapshot.State.Services[name].Grant.AwaitsRepair()
-		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && (svc.State == diagnosis.StateStarting || awaitsRepair) {
+		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && (svc.State == status.StateStarting || awaitsRepair) {
 			problem := failedUnitProblem(svc, units)
 			if awaitsRepair {
 				problem.Effect = "" // the service's own problem says what follows
 			}
-			list.Report(diagnosis.RankServiceDown, problem)
+			list.Report(status.RankServiceDown, problem)
 		}
 		if slices.Contains(OwnUnconnected.Of(own), name) {
-			list.Report(diagnosis.RankNotice, diagnosis.Finding{
-				Kind: "restart", Subject: diagnosis.AboutService(name),
-				Title: diagnosis.Fact("OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container"),
+			list.Report(status.RankNotice, status.Finding{
+				Kind: "restart", Subject: status.AboutService(name),
+				Title: status.Fact("OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container"),
 				Steps: []string{"when a short outage is acceptable: `keepone service restart " + svc.Name + "`"},
 			})
 		}
 	}
 }
 
-func failedUnitProblem(svc diagnosis.Service, units []string) diagnosis.Finding {
-	return diagnosis.Finding{
-		Kind: "unit", Subject: diagnosis.AboutService(svc.Name),
-		Title:  diagnosis.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), phrase.Plural(len(units), "has", "have")),
+func failedUnitProblem(svc status.Service, units []string) status.Finding {
+	return status.Finding{
+		Kind: "unit", Subject: status.AboutService(svc.Name),
+		Title:  status.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), phrase.Plural(len(units), "has", "have")),
 		Effect: "When the start times out, keepone tries again",
 		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log show the cause", svc.Holder, units[0])},
 	}

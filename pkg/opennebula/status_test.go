@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // TestRepairsInStatus: the status says what a failure has left in OpenNebula, as its holder reports it.
@@ -26,7 +26,7 @@ func TestRepairsInStatus(t *testing.T) {
 		Facts: api.Facts{Quorum: true, Own: map[core.NodeName]api.Own{"n2": own}},
 	}
 	problem := func() string {
-		for _, p := range diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Problems {
+		for _, p := range status.NewStatus(snapshot, []status.Feature{Status}).Problems {
 			if strings.Contains(p.Next, "opennebula reconcile one") {
 				return p.About + ": " + p.Text
 			}
@@ -55,21 +55,21 @@ func TestOwnOfReleasedVersions(t *testing.T) {
 		if err := json.Unmarshal([]byte("{"+member+"}"), &own); err != nil {
 			t.Fatal(err)
 		}
-		snapshot := reporttest.Healthy()
+		snapshot := statustest.Healthy()
 		snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
-		if found := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Problems; len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
+		if found := status.NewStatus(snapshot, []status.Feature{Status}).Problems; len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
 			t.Errorf("%s: %+v", member, found)
 		}
 	}
 }
 
 // statusWith returns the text of the status of a healthy cluster whose holder reports own.
-func statusWith(t *testing.T, phase core.Phase, own api.Own) (string, diagnosis.Status) {
+func statusWith(t *testing.T, phase core.Phase, own api.Own) (string, status.Status) {
 	t.Helper()
-	snapshot := reporttest.Healthy()
+	snapshot := statustest.Healthy()
 	snapshot.State.Services["front"].Grant.Phase = phase
 	snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
-	status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
+	status := status.NewStatus(snapshot, []status.Feature{Status})
 	var text strings.Builder
 	if err := report.StatusText(&text, status, terminal.Style{}); err != nil {
 		t.Fatal(err)

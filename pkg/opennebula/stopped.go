@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // StoppedVMs contains a row for each front-end whose VMs keepone has shut down because of an outage. The leader adds the VMs
@@ -137,34 +137,34 @@ type Stopping struct {
 }
 
 // stoppedProblems names the VMs that keepone has shut down, and that can't start although they are due.
-func stoppedProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
+func stoppedProblems(snapshot api.Snapshot, list *status.Problems) {
 	state := &snapshot.State
 	for _, service := range state.ServiceNames() {
 		stopped := StoppedOf(state, service)
-		f := diagnosis.Finding{Kind: "stopped-vms", Subject: diagnosis.AboutService(service)}
+		f := status.Finding{Kind: "stopped-vms", Subject: status.AboutService(service)}
 		count := len(stopped.All())
 		switch {
 		case count == 0:
 		case stopped.Due == 0:
-			f.Title = diagnosis.Fact("keepone has shut down %d %s", count, phrase.Plural(count, "VM", "VMs"))
+			f.Title = status.Fact("keepone has shut down %d %s", count, phrase.Plural(count, "VM", "VMs"))
 			f.Steps = []string{"keepone starts them again when the power is back. `keepone power status` shows details"}
-			f.JoinsCard = diagnosis.KindPower
-			list.Report(diagnosis.RankNotice, f)
+			f.JoinsCard = status.KindPower
+			list.Report(status.RankNotice, f)
 		case state.Services[service].Stopped:
-			f.JoinsCard = diagnosis.KindPower // the start after a shutdown has not reached the front-end yet
-			f.Title = diagnosis.Fact("%d %s that keepone has shut down can't start, because the front-end is stopped", count, phrase.Plural(count, "VM", "VMs"))
+			f.JoinsCard = status.KindPower // the start after a shutdown has not reached the front-end yet
+			f.Title = status.Fact("%d %s that keepone has shut down can't start, because the front-end is stopped", count, phrase.Plural(count, "VM", "VMs"))
 			f.Steps = []string{fmt.Sprintf("run `keepone service start %s`", service)}
-			list.Report(diagnosis.RankAtRisk, f)
+			list.Report(status.RankAtRisk, f)
 		default:
 			for _, wait := range stopped.Waits {
-				f.Title, f.Cause = diagnosis.Fact("not started again after the shutdown"), wait.Text()
+				f.Title, f.Cause = status.Fact("not started again after the shutdown"), wait.Text()
 				if wait.For == ForOrder {
 					f.Steps = []string{"keepone starts VMs in the order of their priority, see KEEPONE_WAIT"}
-					list.Report(diagnosis.RankNotice, f)
+					list.Report(status.RankNotice, f)
 					continue
 				}
 				f.Steps = []string{"keepone starts such a VM as soon as it can. To leave it off, set KEEPONE_RESTART = no in its template"}
-				list.Report(diagnosis.RankAtRisk, f)
+				list.Report(status.RankAtRisk, f)
 			}
 		}
 	}

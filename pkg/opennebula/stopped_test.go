@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 func TestStatusNamesStoppedVMsThatCannotStart(t *testing.T) {
@@ -30,7 +30,7 @@ func TestStatusNamesStoppedVMsThatCannotStart(t *testing.T) {
 			Tables:   map[core.TableName]map[string]core.Row{StoppedVMs.Name: {"one": {Value: string(value)}}},
 		}
 		got := ""
-		for _, p := range diagnosis.NewStatus(api.Snapshot{State: state}, []diagnosis.Feature{Status}).Problems {
+		for _, p := range status.NewStatus(api.Snapshot{State: state}, []status.Feature{Status}).Problems {
 			if p.Kind == "stopped-vms" {
 				got += p.Text
 			}

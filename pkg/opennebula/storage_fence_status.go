@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -30,7 +30,7 @@ type CutOffHost struct {
 // slowRelease is how long after its return a node may still be cut off without a problem in the status.
 const slowRelease = 20 * time.Second
 
-func describeStorageFences(snapshot api.Snapshot, s *diagnosis.Status) {
+func describeStorageFences(snapshot api.Snapshot, s *status.Status) {
 	var all []CutOffHost
 	rows := StorageFences.All(&snapshot.State)
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
@@ -41,10 +41,10 @@ func describeStorageFences(snapshot api.Snapshot, s *diagnosis.Status) {
 	CutOffHosts.Set(&s.Extra, all)
 }
 
-func storageFenceProblems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func storageFenceProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, h := range CutOffHosts.Of(s.Extra) {
 		name := core.NodeName(h.Name)
-		f := diagnosis.Finding{Kind: "storage-fence", Subject: diagnosis.AboutHost(name), Mutable: true}
+		f := status.Finding{Kind: "storage-fence", Subject: status.AboutHost(name), Mutable: true}
 		node, isNode := snapshot.State.Nodes[name]
 		hasJustReturned := isNode && snapshot.Facts.Now.Sub(node.Since) < slowRelease
 		reassignedAddressProblems(&snapshot.State, name, list)
@@ -54,32 +54,32 @@ func storageFenceProblems(snapshot api.Snapshot, s diagnosis.Status, list *diagn
 			for _, address := range StorageFenceOf(&snapshot.State, name).Addresses {
 				commands = append(commands, "`ceph osd blocklist rm "+ceph.AllClientsAt(address)+"`")
 			}
-			f.Title = diagnosis.It("was removed while it was cut off from Ceph, so no machine with its addresses can use Ceph")
+			f.Title = status.It("was removed while it was cut off from Ceph, so no machine with its addresses can use Ceph")
 			f.Steps = []string{"make sure that it is off or has rebooted", "Only then run " + strings.Join(commands, " and ")}
-			list.Report(diagnosis.RankMinor, f)
+			list.Report(status.RankMinor, f)
 		case h.Failure != "" && !hasJustReturned:
-			f.Title = diagnosis.It("stays cut off from Ceph and gets no VMs, because keepone can't release it")
+			f.Title = status.It("stays cut off from Ceph and gets no VMs, because keepone can't release it")
 			f.Cause = h.Failure
 			f.Steps = []string{
 				"if an old VM or libvirt hangs there, reboot " + h.Name,
 				"If a permission is missing, run the script that `keepone ceph setup` prints. keepone then releases it automatically",
 			}
-			list.Report(diagnosis.RankAtRisk, f)
+			list.Report(status.RankAtRisk, f)
 		}
 	}
 }
 
 // reassignedAddressProblems names the machines that have got an address of a host that is cut off.
-func reassignedAddressProblems(state *core.State, fenced core.NodeName, list *diagnosis.Problems) {
+func reassignedAddressProblems(state *core.State, fenced core.NodeName, list *status.Problems) {
 	reassigned := ReassignedAddresses(state, fenced)
 	for _, address := range StorageFenceOf(state, fenced).Addresses {
 		owner, isReassigned := reassigned[address]
 		if !isReassigned {
 			continue
 		}
-		list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-			Kind: "storage-fence", Subject: diagnosis.AboutHost(owner), Mutable: true,
-			Title: diagnosis.It("has the address %s of %s, which is cut off from Ceph", address, fenced),
+		list.Report(status.RankAtRisk, status.Finding{
+			Kind: "storage-fence", Subject: status.AboutHost(owner), Mutable: true,
+			Title: status.It("has the address %s of %s, which is cut off from Ceph", address, fenced),
 			Cause: fmt.Sprintf("%s can't use Ceph while that address is on the blocklist, and no more VMs of %s are restarted", owner, fenced),
 			Steps: []string{
 				fmt.Sprintf("give %s another, fixed address", owner),
@@ -90,7 +90,7 @@ func reassignedAddressProblems(state *core.State, fenced core.NodeName, list *di
 }
 
 // leftRunningProblems names the VMs that may need a reboot, for a day after the release of their host.
-func leftRunningProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
+func leftRunningProblems(snapshot api.Snapshot, list *status.Problems) {
 	rows := StorageFences.All(&snapshot.State)
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
 		fence := rows[name].Value
@@ -101,16 +101,16 @@ func leftRunningProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 		for _, vm := range fence.LeftRunning {
 			ids = AddName(ids, strconv.Itoa(vm))
 		}
-		list.Report(diagnosis.RankMinor, diagnosis.Finding{
-			Kind: "storage-fence", Subject: diagnosis.AboutHost(name), Mutable: true,
-			Title: diagnosis.Fact("%s may have had I/O errors", nameVMs(ids, len(fence.LeftRunning))),
+		list.Report(status.RankMinor, status.Finding{
+			Kind: "storage-fence", Subject: status.AboutHost(name), Mutable: true,
+			Title: status.Fact("%s may have had I/O errors", nameVMs(ids, len(fence.LeftRunning))),
 			Cause: "the host was cut off from Ceph, and keepone does not restart a VM with a TPM",
 			Steps: []string{"check each guest", "To restart one, run `onevm poweroff --hard ID` and `onevm resume ID`"},
 		})
 	}
 }
 
-func printStorageFences(lines *terminal.Printer, s diagnosis.Status) {
+func printStorageFences(lines *terminal.Printer, s status.Status) {
 	for _, h := range CutOffHosts.Of(s.Extra) {
 		text := "%s is cut off from Ceph (%s). keepone releases it when it is back."
 		switch FenceStep(h.Step) {

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 func TestStatusOfAStorageFence(t *testing.T) {
@@ -30,7 +30,7 @@ func TestStatusOfAStorageFence(t *testing.T) {
 	} {
 		c.fence.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.7")}
 		put := func(s *core.State) (core.SetRow, error) { return StorageFences.Put(s, c.machine, c.fence) }
-		status := diagnosis.NewStatus(withRow(t, put, 0), []diagnosis.Feature{Status})
+		status := status.NewStatus(withRow(t, put, 0), []status.Feature{Status})
 		var p terminal.Printer
 		Status.Print(&p, status)
 		problem := ""
@@ -59,7 +59,7 @@ func TestStatusNamesTheNextOwnerOfAFencedAddress(t *testing.T) {
 	}, 0)
 	snapshot.State.Spec.Nodes[0].Links = addresses
 	var texts string
-	for _, problem := range diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Problems {
+	for _, problem := range status.NewStatus(snapshot, []status.Feature{Status}).Problems {
 		texts += problem.Text
 	}
 	if !strings.Contains(texts, "has the address 192.0.2.7 of b, which is cut off from Ceph") {

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // UnconfirmedVMs contains a row for each front-end whose volume was rolled back, restored or claimed.
@@ -52,13 +52,13 @@ func (u Unconfirmed) Has(vm int) bool {
 func (u Unconfirmed) IsEmpty() bool { return len(u.VMs) == 0 && !u.AndAbove }
 
 // unconfirmedProblems names the unconfirmed VMs of each front-end.
-func unconfirmedProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
+func unconfirmedProblems(snapshot api.Snapshot, list *status.Problems) {
 	state := &snapshot.State
 	for _, service := range slices.Sorted(maps.Keys(state.Rows(UnconfirmedVMs.Name))) {
 		for _, group := range UnconfirmedOf(state, core.ServiceName(service)).Groups {
-			list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-				Kind: "unconfirmed", Subject: diagnosis.AboutService(service),
-				Title: diagnosis.Fact("%s", group.vms()),
+			list.Report(status.RankAtRisk, status.Finding{
+				Kind: "unconfirmed", Subject: status.AboutService(service),
+				Title: status.Fact("%s", group.vms()),
 				Cause: group.Reason,
 				Steps: []string{fmt.Sprintf("keepone does not start such a VM. `keepone opennebula reconcile %s` says what to check", service)},
 			})
@@ -75,7 +75,7 @@ const rollbackStartTime = time.Minute
 
 // rollbackProblems returns a problem for each front-end that has kept running through a rollback that is over. keepone
 // distrusts its database from the announcement on, and compares it with the hosts only under a later grant.
-func rollbackProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
+func rollbackProblems(snapshot api.Snapshot, list *status.Problems) {
 	state := &snapshot.State
 	for _, name := range state.ServiceNames() {
 		service := state.Services[name]
@@ -85,12 +85,12 @@ func rollbackProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 		awaitsComparison := service.TurnedBack.Pending() && service.IsTurnedBack()
 		isGateClosed := state.Level >= core.LevelSafeDefaults
 		if awaitsComparison && hasEnded && (restarts || isGateClosed) {
-			title := diagnosis.Fact("restarts of VMs are suspended until keepone has compared the database with every host")
+			title := status.Fact("restarts of VMs are suspended until keepone has compared the database with every host")
 			if isGateClosed {
-				title = diagnosis.Fact("nobody can start, stop or change a VM until keepone has compared the database with every host")
+				title = status.Fact("nobody can start, stop or change a VM until keepone has compared the database with every host")
 			}
-			list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-				Kind: "comparison", Subject: diagnosis.AboutService(name), JoinsCard: diagnosis.CardID("repair", name),
+			list.Report(status.RankAtRisk, status.Finding{
+				Kind: "comparison", Subject: status.AboutService(name), JoinsCard: status.CardID("repair", name),
 				Title: title,
 				Steps: []string{fmt.Sprintf("`keepone opennebula reconcile %s` shows what the comparison waits for", name)},
 			})
@@ -98,9 +98,9 @@ func rollbackProblems(snapshot api.Snapshot, list *diagnosis.Problems) {
 		if !service.TurnedBack.Pending() || !runsAsBefore || !hasEnded {
 			continue
 		}
-		list.Report(diagnosis.RankAtRisk, diagnosis.Finding{
-			Kind: KindRollbackNotDone, Subject: diagnosis.AboutService(name),
-			Title: diagnosis.Fact("a %s was started but not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
+		list.Report(status.RankAtRisk, status.Finding{
+			Kind: KindRollbackNotDone, Subject: status.AboutService(name),
+			Title: status.Fact("a %s was started but not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
 			Steps: []string{fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name)},
 		})
 	}

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 func TestStatusNamesARollbackThatWasNotCarriedOut(t *testing.T) {
@@ -34,7 +34,7 @@ func TestStatusNamesARollbackThatWasNotCarriedOut(t *testing.T) {
 		c.change(&state, &service)
 		state.Services = map[core.ServiceName]core.Service{"one": service}
 		got := 0
-		for _, p := range diagnosis.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Now: now}}, []diagnosis.Feature{Status}).Problems {
+		for _, p := range status.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Now: now}}, []status.Feature{Status}).Problems {
 			if p.Kind == KindRollbackNotDone {
 				got++
 			}

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // OwnSpared says why a daemon holds back Pacemaker's request to fence each node.
@@ -18,10 +18,10 @@ const OwnSpared api.Field[map[core.NodeName]core.Verdict] = "SparedFromPacemaker
 const kindSpared = "unfenced"
 
 // sparedAlert is for a wait that outlasts the reboot of a switch.
-var sparedAlert = diagnosis.Alert{Kind: kindSpared, Title: "Pacemaker is waiting for a fence", After: core.NetworkEventWait + time.Minute, Check: checkSpared}
+var sparedAlert = status.Alert{Kind: kindSpared, Title: "Pacemaker is waiting for a fence", After: core.NetworkEventWait + time.Minute, Check: checkSpared}
 
 // checkSpared reports each node that Pacemaker wants fenced, and that keepone leaves on.
-func checkSpared(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkSpared(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
 	p := StatusOf.Of(s.Extra)
 	if p == nil {
 		return true
@@ -35,12 +35,12 @@ func checkSpared(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Prob
 		f := sparedProblem(snapshot, node, verdict)
 		down := p.awaitingStart(s)
 		if len(down) == 0 {
-			list.Report(diagnosis.RankNodeLost, f)
+			list.Report(status.RankNodeLost, f)
 			continue
 		}
-		f.Title = diagnosis.It("is not fenced, so Pacemaker does not start %s", terminal.Names(down, "and"))
+		f.Title = status.It("is not fenced, so Pacemaker does not start %s", terminal.Names(down, "and"))
 		f.Pressing = true
-		list.Report(diagnosis.RankServiceDown, f)
+		list.Report(status.RankServiceDown, f)
 	}
 	return p.Age >= 0 && p.Problem == ""
 }
@@ -58,30 +58,30 @@ func verdictOn(snapshot api.Snapshot, node core.NodeName) core.Verdict {
 }
 
 // awaitingStart returns the services that are down, and that no operator has stopped.
-func (p *Cluster) awaitingStart(s diagnosis.Status) []string {
+func (p *Cluster) awaitingStart(s status.Status) []string {
 	var names []string
 	for _, service := range s.Services {
 		isDisabled := slices.ContainsFunc(p.Resources, func(r Resource) bool {
 			_, name, _ := strings.Cut(r.ID, "-") // container-one, rbd-one
 			return name == service.Name && r.Disabled != ""
 		})
-		if service.State != diagnosis.StateRunning && service.State != diagnosis.StateStopped && !isDisabled {
+		if service.State != status.StateRunning && service.State != status.StateStopped && !isDisabled {
 			names = append(names, service.Name)
 		}
 	}
 	return names
 }
 
-func sparedProblem(snapshot api.Snapshot, node core.NodeName, verdict core.Verdict) diagnosis.Finding {
-	f := diagnosis.Finding{
-		Kind: kindSpared, Subject: diagnosis.AboutHost(node), FollowsLoss: true,
-		Title:  diagnosis.It("has left Pacemaker's cluster, and is not fenced"),
+func sparedProblem(snapshot api.Snapshot, node core.NodeName, verdict core.Verdict) status.Finding {
+	f := status.Finding{
+		Kind: kindSpared, Subject: status.AboutHost(node), FollowsLoss: true,
+		Title:  status.It("has left Pacemaker's cluster, and is not fenced"),
 		Effect: "Pacemaker starts nothing until it is back or fenced",
 		Steps:  []string{fmt.Sprintf("check the links of %s, and on it: `systemctl status corosync pacemaker`", node)},
 	}
-	shown := &diagnosis.Verdict{Rule: string(verdict.Rule), Reason: verdict.Reason}
+	shown := &status.Verdict{Rule: string(verdict.Rule), Reason: verdict.Reason}
 	if verdict.Waits() {
-		shown.Wait = diagnosis.Seconds(verdict.Until.Sub(snapshot.Facts.Now))
+		shown.Wait = status.Seconds(verdict.Until.Sub(snapshot.Facts.Now))
 	} else {
 		f.Steps = append(f.Steps, fmt.Sprintf("To power it off with its VMs: `keepone fence %s`", node))
 	}

@@ -4,20 +4,20 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // StatusOf is missing unless Pacemaker manages the cluster.
 const StatusOf api.Field[*Cluster] = "pacemaker"
 
 // Status is this feature's part of a status.
-var Status = diagnosis.Feature{
-	Fields: []diagnosis.Member{StatusOf}, Excludes: excludedNodes, Problems: problems, Print: printCluster,
-	Alerts: []diagnosis.Alert{sparedAlert},
-	Describe: func(snapshot api.Snapshot, s *diagnosis.Status) {
+var Status = status.Feature{
+	Fields: []status.Member{StatusOf}, Excludes: excludedNodes, Problems: problems, Print: printCluster,
+	Alerts: []status.Alert{sparedAlert},
+	Describe: func(snapshot api.Snapshot, s *status.Status) {
 		StatusOf.Set(&s.Extra, newCluster(FactsOf.Of(snapshot.Facts.Extra)))
 	},
 }
@@ -35,25 +35,25 @@ func excludedNodes(snapshot api.Snapshot) map[core.NodeName]string {
 	return all
 }
 
-func problems(_ api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func problems(_ api.Snapshot, s status.Status, list *status.Problems) {
 	p := StatusOf.Of(s.Extra)
 	if p == nil {
 		return
 	}
-	list.Report(diagnosis.RankNodeLost, p.problems(s.Seen.By, s.Maintenance != nil)...)
+	list.Report(status.RankNodeLost, p.problems(s.Seen.By, s.Maintenance != nil)...)
 	for _, node := range s.Nodes {
 		stopped := func(n Node) bool { return n.Name == node.Name && !n.Online && !n.Unclean }
 		if core.NodeState(node.State) == core.NodeOnline && slices.ContainsFunc(p.Nodes, stopped) {
-			list.Report(diagnosis.RankMinor, diagnosis.Finding{
-				Kind: "pacemaker", Subject: diagnosis.AboutNode(node.Name),
-				Title: diagnosis.Fact("Pacemaker does not run on it, so it can't run a service"),
+			list.Report(status.RankMinor, status.Finding{
+				Kind: "pacemaker", Subject: status.AboutNode(node.Name),
+				Title: status.Fact("Pacemaker does not run on it, so it can't run a service"),
 				Steps: []string{"on " + node.Name + ": `systemctl start corosync pacemaker`"},
 			})
 		}
 	}
 }
 
-// Cluster is the state of Pacemaker and corosync, as read by the node in diagnosis.Status.Seen. It is
+// Cluster is the state of Pacemaker and corosync, as read by the node in status.Status.Seen. It is
 // missing unless Pacemaker manages the cluster.
 type Cluster struct {
 	DC              string   `json:"dc"`              // empty: none
@@ -111,7 +111,7 @@ func newCluster(f *Facts) *Cluster {
 		Bans: []Ban{},
 	}
 	if f.Age >= 0 {
-		out.Age = diagnosis.Seconds(f.Age)
+		out.Age = status.Seconds(f.Age)
 	}
 	if f.Corosync != nil {
 		quorate := f.Corosync.Quorate
@@ -132,7 +132,7 @@ func newCluster(f *Facts) *Cluster {
 }
 
 // printCluster writes the section about Pacemaker, if Pacemaker manages the cluster.
-func printCluster(p *terminal.Printer, status diagnosis.Status) {
+func printCluster(p *terminal.Printer, status status.Status) {
 	s := StatusOf.Of(status.Extra)
 	if s == nil {
 		return

@@ -6,16 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // managed is the healthy cluster, managed by Pacemaker.
 func managed() api.Snapshot {
-	snapshot := reporttest.Healthy()
+	snapshot := statustest.Healthy()
 	snapshot.State.Spec.Manager = core.ManagerPacemaker
 	FactsOf.Set(&snapshot.Facts.Extra, &Facts{
 		Age: 800 * time.Millisecond, DC: "b", Stonith: true,
@@ -83,7 +83,7 @@ func TestPacemakerMaintenanceAdvice(t *testing.T) {
 	for own, want := range map[bool]string{false: "`pcs property set maintenance-mode=false`", true: "`keepone maintenance off`, which turns off Pacemaker's maintenance mode too"} {
 		snapshot := managed()
 		FactsOf.Of(snapshot.Facts.Extra).Maintenance, snapshot.State.Maintenance.On = true, own
-		if !slices.ContainsFunc(statusOf(snapshot).Problems, func(p diagnosis.Problem) bool { return p.Next == "when the work is done: "+want }) {
+		if !slices.ContainsFunc(statusOf(snapshot).Problems, func(p status.Problem) bool { return p.Next == "when the work is done: "+want }) {
 			t.Errorf("keepone's own: %t: nothing says %q", own, want)
 		}
 	}
@@ -94,18 +94,18 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func statusOf(snapshot api.Snapshot) diagnosis.Status {
-	return diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
+func statusOf(snapshot api.Snapshot) status.Status {
+	return status.NewStatus(snapshot, []status.Feature{Status})
 }
 
 func TestGolden(t *testing.T) {
-	text := func(snapshot api.Snapshot) string { return reporttest.Text(t, report.StatusText, statusOf(snapshot)) }
+	text := func(snapshot api.Snapshot) string { return statustest.Text(t, report.StatusText, statusOf(snapshot)) }
 	for name, got := range map[string]string{
 		"status-pacemaker.txt": text(managed()), "status-pacemaker-trouble.txt": text(pacemakerTrouble()),
 		"status-pacemaker-silent.txt": text(pacemakerSilent()), "status-pacemaker-left.txt": text(pacemakerStopped()),
 		"status-pacemaker-spared.txt": text(sparedHolder()),
-		"status-pacemaker.json":       reporttest.JSON(t, StatusOf.Of(statusOf(pacemakerTrouble()).Extra)),
+		"status-pacemaker.json":       statustest.JSON(t, StatusOf.Of(statusOf(pacemakerTrouble()).Extra)),
 	} {
-		t.Run(name, func(t *testing.T) { reporttest.Golden(t, name, got) })
+		t.Run(name, func(t *testing.T) { statustest.Golden(t, name, got) })
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"io"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // The methods of the power plan.
@@ -248,7 +248,7 @@ func NewPowerReport(snapshot api.Snapshot) PowerReport {
 		s.Step, s.Text = string(o.Step), o.Doing()
 	}
 	s.Findings = currentUPSFindings(snapshot)
-	return PowerReport{diagnosis.Schema, s}
+	return PowerReport{status.Schema, s}
 }
 
 // PowerText writes a PowerReport as text.

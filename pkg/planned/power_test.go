@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // powerCase is what n1 knows. Its leader is n2.
@@ -112,10 +112,10 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 			if strings.Contains(text, "To start without") != strings.Contains(c.text, "To start without") {
 				t.Errorf("the advice is wrong: %q", text)
 			}
-			var list diagnosis.Problems
+			var list status.Problems
 			addPowerProblems(snapshot, &list)
 			got := slices.Concat(list[:]...)
-			if !slices.EqualFunc(got, c.problems, func(p diagnosis.Problem, want string) bool { return strings.HasPrefix(p.Text, want) }) {
+			if !slices.EqualFunc(got, c.problems, func(p status.Problem, want string) bool { return strings.HasPrefix(p.Text, want) }) {
 				t.Errorf("the problems are %+v", got)
 			}
 		})
@@ -125,8 +125,8 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 // The advice for a missing quorum is to switch the nodes on, which is wrong while the battery is empty.
 func TestWaitForTheBatteryExplainsTheMissingQuorum(t *testing.T) {
 	snapshot := powerCase{noLeader: true, start: &LocalStart{Step: StepCharge, Waits: "u has no mains"}}.snapshot(t)
-	cards := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Cards
-	if len(cards) != 1 || cards[0].ID != diagnosis.KindPower || !strings.Contains(strings.Join(cards[0].Steps, " "), "keepone power on") {
+	cards := status.NewStatus(snapshot, []status.Feature{Status}).Cards
+	if len(cards) != 1 || cards[0].ID != status.KindPower || !strings.Contains(strings.Join(cards[0].Steps, " "), "keepone power on") {
 		t.Errorf("the cards are %+v", cards)
 	}
 }

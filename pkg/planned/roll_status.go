@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // RollStatus is how far a roll is.
@@ -33,30 +33,30 @@ func newRollStatus(r Roll) *RollStatus {
 
 var haltedSteps = []string{"fix the cause", "Then: `keepone roll resume`", "To end the roll instead: `keepone roll stop`"}
 
-func addRollProblem(r Roll, list *diagnosis.Problems) {
+func addRollProblem(r Roll, list *status.Problems) {
 	if !r.Active() {
 		return
 	}
 	node := []string{string(r.Node)}
-	f := diagnosis.Finding{Kind: KindRoll, Subject: diagnosis.AboutCluster()}
+	f := status.Finding{Kind: KindRoll, Subject: status.AboutCluster()}
 	if r.Step != StepCheck { // before that the roll has not touched the node
-		f.Expects = diagnosis.Expected{Absent: node}
+		f.Expects = status.Expected{Absent: node}
 	}
 	headline, detail := r.progress()
-	f.Title, f.Cause = diagnosis.Fact("%s", headline), detail
+	f.Title, f.Cause = status.Fact("%s", headline), detail
 	switch r.State() {
 	case RollHalted:
 		f.Pressing = true
-		f.Expects = diagnosis.Expected{Drained: node} // its loss is no longer planned
+		f.Expects = status.Expected{Drained: node} // its loss is no longer planned
 		f.Effect = "The roll's task on each node: " + r.What()
 		f.Steps = haltedSteps
-		list.Report(diagnosis.RankAtRisk, f)
+		list.Report(status.RankAtRisk, f)
 	case RollStopping:
-		list.Report(diagnosis.RankNotice, f)
+		list.Report(status.RankNotice, f)
 	default:
-		f.Title = diagnosis.Fact("a roll of %s is at %s", history.Person(r.By), headline)
+		f.Title = status.Fact("a roll of %s is at %s", history.Person(r.By), headline)
 		f.Effect = "The roll's task on each node: " + r.What()
-		list.Report(diagnosis.RankNotice, f)
+		list.Report(status.RankNotice, f)
 	}
 }
 
@@ -138,7 +138,7 @@ const (
 // NewRollReport describes a roll, which may be the zero one.
 func NewRollReport(r Roll) RollReport {
 	if r.Node == "" {
-		return RollReport{Schema: diagnosis.Schema}
+		return RollReport{Schema: status.Schema}
 	}
 	if r.State() != RollPlanned { // only its operator gets a plan
 		r.StartRoll = r.Public()
@@ -150,7 +150,7 @@ func NewRollReport(r Roll) RollReport {
 	if details.State != RollPlanned {
 		details.Text = r.Progress()
 	}
-	return RollReport{Schema: diagnosis.Schema, Roll: details}
+	return RollReport{Schema: status.Schema, Roll: details}
 }
 
 func rollNodes(r Roll) []RollNode {

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 func TestCommandLineIsQuotedForAShell(t *testing.T) {
@@ -255,7 +255,7 @@ func TestStatusShowsTheRoll(t *testing.T) {
 			t.Fatal(err)
 		}
 		snapshot := api.Snapshot{State: core.State{Level: core.Level, Tables: map[core.TableName]map[string]core.Row{RollTable.Name: {Key: {Value: string(row)}}}}}
-		status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
+		status := status.NewStatus(snapshot, []status.Feature{Status})
 		got := ""
 		for _, p := range status.Problems {
 			if p.Kind == KindRoll {

@@ -1,8 +1,8 @@
 package planned
 
 import (
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 var (
@@ -13,12 +13,12 @@ var (
 )
 
 // Status is this feature's part of a status.
-var Status = diagnosis.Feature{
-	Fields: []diagnosis.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
+var Status = status.Feature{
+	Fields: []status.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
 	Metrics: metrics,
 }
 
-func describe(snapshot api.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *status.Status) {
 	if r := CurrentRoll(&snapshot.State); r.Active() {
 		RollOf.Set(&s.Extra, newRollStatus(r))
 	}
@@ -35,7 +35,7 @@ const (
 	KindRoll = "roll"
 )
 
-func problems(snapshot api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) {
+func problems(snapshot api.Snapshot, _ status.Status, list *status.Problems) {
 	addRollProblem(CurrentRoll(&snapshot.State), list)
 	addUPSFindings(snapshot, list)
 	addPowerProblems(snapshot, list)

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const (
@@ -50,12 +50,12 @@ type UPSFinding struct {
 	Text     string        `json:"text"`
 	Next     string        `json:"next"` // what to do
 
-	parts *diagnosis.Finding
+	parts *status.Finding
 }
 
 // newUPSFinding returns a finding about a UPS, or about none if ups is empty.
-func newUPSFinding(kind UPSFindingKind, ups string, severity core.Severity, parts diagnosis.Finding) UPSFinding {
-	parts.Kind, parts.Subject = string(kind), diagnosis.AboutCluster()
+func newUPSFinding(kind UPSFindingKind, ups string, severity core.Severity, parts status.Finding) UPSFinding {
+	parts.Kind, parts.Subject = string(kind), status.AboutCluster()
 	problem := parts.Problem()
 	return UPSFinding{Kind: kind, UPS: ups, Severity: severity, Text: problem.Text, Next: problem.Next, parts: &parts}
 }
@@ -76,8 +76,8 @@ func UPSFindings(spec core.Spec, checks map[core.NodeName]*UPSCheck) []UPSFindin
 		}
 	}
 	if len(withUpsmon) > 0 {
-		all = append(all, newUPSFinding(UPSUpsmonOnNode, "", core.SeverityWarning, diagnosis.Finding{
-			Title:  diagnosis.Fact("upsmon is running on %s", terminal.Names(withUpsmon, "and")),
+		all = append(all, newUPSFinding(UPSUpsmonOnNode, "", core.SeverityWarning, status.Finding{
+			Title:  status.Fact("upsmon is running on %s", terminal.Names(withUpsmon, "and")),
 			Effect: "At a low battery it shuts its node down in the middle of the cluster's shutdown",
 			Steps:  []string{"disable it there: `systemctl mask --now nut-monitor`"},
 		}))
@@ -114,11 +114,11 @@ func newAssessment(spec core.Spec, ups core.UPSSpec, checks map[core.NodeName]*U
 	return a
 }
 
-func (a *assessment) warn(kind UPSFindingKind, parts diagnosis.Finding) {
+func (a *assessment) warn(kind UPSFindingKind, parts status.Finding) {
 	a.found = append(a.found, newUPSFinding(kind, a.name, core.SeverityWarning, parts))
 }
 
-func (a *assessment) note(kind UPSFindingKind, parts diagnosis.Finding) {
+func (a *assessment) note(kind UPSFindingKind, parts status.Finding) {
 	a.found = append(a.found, newUPSFinding(kind, a.name, core.SeverityInfo, parts))
 }
 
@@ -139,8 +139,8 @@ func (a *assessment) findings() []UPSFinding {
 	readers, facts := a.where(func(f UPSFacts) bool { return f.Problem == "" })
 	failing, failure := a.where(func(f UPSFacts) bool { return f.Problem != "" })
 	if len(failing) > 0 && len(readers) == 0 {
-		a.warn(UPSUnreadable, diagnosis.Finding{
-			Title: diagnosis.Fact("no node can read the UPS %s", a.name),
+		a.warn(UPSUnreadable, status.Finding{
+			Title: status.Fact("no node can read the UPS %s", a.name),
 			Cause: failure.Problem,
 			Steps: []string{"check upsd and its driver: `upsc " + a.name + "`"},
 		})
@@ -149,8 +149,8 @@ func (a *assessment) findings() []UPSFinding {
 		return a.found
 	}
 	if len(failing) > 0 {
-		a.warn(UPSUnreachable, diagnosis.Finding{
-			Title:  diagnosis.Fact("%s can't read the UPS %s", terminal.Names(failing, "and"), a.name),
+		a.warn(UPSUnreachable, status.Finding{
+			Title:  status.Fact("%s can't read the UPS %s", terminal.Names(failing, "and"), a.name),
 			Effect: "As the leader such a node would miss an outage: " + failure.Problem,
 			Steps: []string{
 				"check the route, the firewall, and LISTEN in upsd.conf",
@@ -169,22 +169,22 @@ func (a *assessment) findings() []UPSFinding {
 
 func (a *assessment) checkFlags(f UPSFacts) {
 	if f.OutletsOff {
-		a.warn(UPSOutletsOff, diagnosis.Finding{
-			Title:  diagnosis.Fact("the outlets of the UPS %s are off", a.name),
+		a.warn(UPSOutletsOff, status.Finding{
+			Title:  status.Fact("the outlets of the UPS %s are off", a.name),
 			Effect: "It protects no node",
 			Steps:  []string{"power on the UPS, and check that it is the one that feeds the nodes"},
 		})
 	}
 	if f.ForcedShutdown && f.OnMains {
-		a.warn(UPSForcedShutdown, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s has mains power, but still has the flag FSD of a forced shutdown", a.name),
+		a.warn(UPSForcedShutdown, status.Finding{
+			Title:  status.Fact("the UPS %s has mains power, but still has the flag FSD of a forced shutdown", a.name),
 			Effect: "Each upsmon that connects shuts its machine down",
 			Steps:  []string{"restart upsd on its machine, which clears the flag: `systemctl restart nut-server`"},
 		})
 	}
 	if f.ReplaceBattery {
-		a.warn(UPSReplaceBattery, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s needs a new battery", a.name),
+		a.warn(UPSReplaceBattery, status.Finding{
+			Title:  status.Fact("the UPS %s needs a new battery", a.name),
 			Effect: "It might not last until the cluster has shut down",
 			Steps:  []string{"replace the battery"},
 		})
@@ -207,20 +207,20 @@ func (a *assessment) checkCharge() {
 		if f.Charge < a.power.LowBelow {
 			effect = stops
 		}
-		a.warn(UPSWeak, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s stays at %d%% although it has mains power", a.name, f.Charge),
+		a.warn(UPSWeak, status.Finding{
+			Title:  status.Fact("the UPS %s stays at %d%% although it has mains power", a.name, f.Charge),
 			Effect: effect,
 			Steps:  []string{"check the battery. If the UPS reports a wrong charge, set low_below and start_above in [power] to 0, and set low_after"},
 		})
 	case WeakRuntime:
-		a.warn(UPSWeak, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s has mains power, but less runtime than low_runtime", a.name),
+		a.warn(UPSWeak, status.Finding{
+			Title:  status.Fact("the UPS %s has mains power, but less runtime than low_runtime", a.name),
 			Effect: stops,
 			Steps:  []string{"check the battery and the load, or lower low_runtime in [power]"},
 		})
 	case WeakFlag:
-		a.warn(UPSWeak, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s reports a low battery although it has mains power", a.name),
+		a.warn(UPSWeak, status.Finding{
+			Title:  status.Fact("the UPS %s reports a low battery although it has mains power", a.name),
 			Effect: stops,
 			Steps:  []string{"check the battery. If the UPS is wrong, set ignorelb for its driver in ups.conf"},
 		})
@@ -232,20 +232,20 @@ func (a *assessment) checkThresholds(f UPSFacts) {
 	const advice = "set low_after in [power] to the time on battery after which the cluster must shut down"
 	switch {
 	case a.power.LowRuntime > 0 && f.Runtime < 0 && a.power.LowAfter == 0:
-		a.warn(UPSNoThreshold, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s reports no runtime", a.name),
+		a.warn(UPSNoThreshold, status.Finding{
+			Title:  status.Fact("the UPS %s reports no runtime", a.name),
 			Effect: "low_runtime has no effect for it",
 			Steps:  []string{advice},
 		})
 	case a.power.LowRuntime > 0 && f.Runtime < 0:
-		a.note(UPSNoThreshold, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s reports no runtime", a.name),
+		a.note(UPSNoThreshold, status.Finding{
+			Title:  status.Fact("the UPS %s reports no runtime", a.name),
 			Effect: "low_runtime has no effect for it",
 			Steps:  []string{"remove low_runtime from [power], unless another UPS needs it"},
 		})
 	case f.Charge < 0 && a.power.LowAfter == 0 && a.power.LowRuntime == 0:
-		a.warn(UPSNoThreshold, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s reports no charge", a.name),
+		a.warn(UPSNoThreshold, status.Finding{
+			Title:  status.Fact("the UPS %s reports no charge", a.name),
 			Effect: "The shutdown would begin only at the UPS's own low-battery threshold, which may be too late",
 			Steps:  []string{advice},
 		})
@@ -262,8 +262,8 @@ func (a *assessment) checkLogin() bool {
 	case len(nodes) == 0:
 		return true
 	case f.LoginRefused:
-		a.warn(UPSLogin, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s refuses the user %s", a.name, a.ups.User),
+		a.warn(UPSLogin, status.Finding{
+			Title:  status.Fact("the UPS %s refuses the user %s", a.name, a.ups.User),
 			Effect: "With a wrong password the last node can't run shutdown.return. Refused: " + terminal.Names(nodes, "and"),
 			Steps: []string{
 				`compare the user and its password with upsd.users, where it needs the lines "upsmon secondary" and "instcmds = shutdown.return"`,
@@ -271,8 +271,8 @@ func (a *assessment) checkLogin() bool {
 			},
 		})
 	default:
-		a.warn(UPSLogin, diagnosis.Finding{
-			Title: diagnosis.Fact("%s can't log in to the UPS %s", terminal.Names(nodes, "and"), a.name),
+		a.warn(UPSLogin, status.Finding{
+			Title: status.Fact("%s can't log in to the UPS %s", terminal.Names(nodes, "and"), a.name),
 			Cause: f.LoginProblem,
 			Steps: []string{"fix the cause", "Then: `keepone doctor`"},
 		})
@@ -284,15 +284,15 @@ func (a *assessment) checkCutAndReturn(f UPSFacts) {
 	const staysOff = "If mains power returns after a shutdown and before the battery is empty, no node boots"
 	switch {
 	case !f.CanCutAndReturn:
-		a.note(UPSNoCommand, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s does not support the command shutdown.return", a.name),
+		a.note(UPSNoCommand, status.Finding{
+			Title:  status.Fact("the UPS %s does not support the command shutdown.return", a.name),
 			Effect: staysOff,
 			Steps:  []string{"try another driver of Network UPS Tools. Otherwise power on one node manually after such an outage: it starts the others"},
 		})
 		return
 	case a.ups.User == "":
-		a.note(UPSNoUser, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s has no user, so keepone can't run shutdown.return", a.name),
+		a.note(UPSNoUser, status.Finding{
+			Title:  status.Fact("the UPS %s has no user, so keepone can't run shutdown.return", a.name),
 			Effect: staysOff,
 			Steps:  []string{`add a user with the lines "upsmon secondary" and "instcmds = shutdown.return" to upsd.users, and its name and password to [[power.ups]]`},
 		})
@@ -300,21 +300,21 @@ func (a *assessment) checkCutAndReturn(f UPSFacts) {
 	}
 	needed := int(minShutdownDelay.Seconds())
 	if f.ShutdownDelay < 0 {
-		a.note(UPSDelay, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s does not report ups.delay.shutdown", a.name),
+		a.note(UPSDelay, status.Finding{
+			Title:  status.Fact("the UPS %s does not report ups.delay.shutdown", a.name),
 			Effect: "It may cut its outlets while the last node shuts down",
 			Steps:  []string{fmt.Sprintf("check in the manual of its driver that the delay is at least %d s", needed)},
 		})
 	} else if f.ShutdownDelay < needed {
-		a.warn(UPSDelay, diagnosis.Finding{
-			Title:  diagnosis.Fact("the UPS %s cuts its outlets %d s after shutdown.return", a.name, f.ShutdownDelay),
+		a.warn(UPSDelay, status.Finding{
+			Title:  status.Fact("the UPS %s cuts its outlets %d s after shutdown.return", a.name, f.ShutdownDelay),
 			Effect: fmt.Sprintf("The last node may need %d s to shut down", needed),
 			Steps:  []string{"raise ups.delay.shutdown. With most drivers that is offdelay in ups.conf, and ondelay must be greater"},
 		})
 	}
 	if nodes, _ := a.where(func(f UPSFacts) bool { return f.IsLocal }); len(nodes) > 0 {
-		a.note(UPSOnNode, diagnosis.Finding{
-			Title:  diagnosis.Fact("the upsd of the UPS %s runs on %s", a.name, nodes[0]),
+		a.note(UPSOnNode, status.Finding{
+			Title:  status.Fact("the upsd of the UPS %s runs on %s", a.name, nodes[0]),
 			Effect: "Once that node is off, the last node can't run shutdown.return",
 			Steps:  []string{"run upsd on a machine that is not a node, such as the router"},
 		})
@@ -335,17 +335,17 @@ func (a *assessment) checkClients(f UPSFacts, logsIn bool) {
 		return
 	}
 	slices.Sort(foreign)
-	title := diagnosis.Fact("a upsmon is logged in to the UPS %s, from %s", a.name, terminal.Names(slices.Compact(foreign), "and"))
+	title := status.Fact("a upsmon is logged in to the UPS %s, from %s", a.name, terminal.Names(slices.Compact(foreign), "and"))
 	const raise = "set HOSTSYNC in the primary's upsmon.conf to more than the time of `keepone drill power`"
 	if logsIn {
-		a.note(UPSUpsmon, diagnosis.Finding{
+		a.note(UPSUpsmon, status.Finding{
 			Title:  title,
 			Effect: "At a low battery a primary upsmon waits for the nodes only for HOSTSYNC, 15 s by default, and then cuts the power",
 			Steps:  []string{raise},
 		})
 		return
 	}
-	a.warn(UPSUpsmon, diagnosis.Finding{
+	a.warn(UPSUpsmon, status.Finding{
 		Title:  title,
 		Effect: "At a low battery a primary upsmon cuts the power without waiting for the nodes, because they can't log in",
 		Steps:  []string{`give keepone a user with "upsmon secondary" in upsd.users, and ` + raise},
@@ -368,11 +368,11 @@ func currentUPSFindings(snapshot api.Snapshot) []UPSFinding {
 }
 
 // addUPSFindings adds a problem for each finding.
-func addUPSFindings(snapshot api.Snapshot, list *diagnosis.Problems) {
+func addUPSFindings(snapshot api.Snapshot, list *status.Problems) {
 	for _, f := range currentUPSFindings(snapshot) {
-		rank := diagnosis.RankNotice
+		rank := status.RankNotice
 		if f.Severity == core.SeverityWarning {
-			rank = diagnosis.RankMinor
+			rank = status.RankMinor
 		}
 		list.Report(rank, *f.parts)
 	}

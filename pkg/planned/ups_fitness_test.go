@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // upsSite is a cluster whose nodes a and b have checked one UPS.
@@ -38,7 +38,7 @@ func (s *upsSite) checks() map[core.NodeName]*UPSCheck {
 }
 
 func (s *upsSite) snapshot() api.Snapshot {
-	snapshot := reporttest.Healthy()
+	snapshot := statustest.Healthy()
 	snapshot.State.Spec.Power = s.power
 	snapshot.Facts.Own = map[core.NodeName]api.Own{}
 	for node, check := range s.checks() {
@@ -146,13 +146,13 @@ func TestUPSFindingsInTheStatus(t *testing.T) {
 	site := fitSite()
 	site.a.CanCutAndReturn = false
 	site.a.ReplaceBattery = true
-	status := diagnosis.NewStatus(site.snapshot(), []diagnosis.Feature{Status})
+	status := status.NewStatus(site.snapshot(), []status.Feature{Status})
 	for id, want := range map[string]core.Severity{"ups-command": core.SeverityInfo, "ups-battery": core.SeverityWarning} {
 		if card, has := status.Card(id); !has || card.Severity != want || !card.CanBeMuted() || card.Wait {
 			t.Errorf("%s: %+v", id, card)
 		}
 	}
-	text := strings.Join(strings.Fields(reporttest.Text(t, PowerText, NewPowerReport(site.snapshot()))), " ")
+	text := strings.Join(strings.Fields(statustest.Text(t, PowerText, NewPowerReport(site.snapshot()))), " ")
 	for _, want := range []string{"! the UPS ups@nut:3493 needs a new battery", "[ups-battery] → Replace the battery.", "- the UPS ups@nut:3493 does not support the command"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("power status lacks %q:\n%s", want, text)

@@ -4,20 +4,20 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // backupAlert is raised by the node on which a scheduled backup fails. The status shows it once the backup is late.
-var backupAlert = diagnosis.Alert{Kind: diagnosis.KindBackup, Title: "Backup failed", Check: checkBackups}
+var backupAlert = status.Alert{Kind: status.KindBackup, Title: "Backup failed", Check: checkBackups}
 
-func checkBackups(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkBackups(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
 	for _, svc := range s.Services {
-		list.Report(diagnosis.RankMinor, backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
+		list.Report(status.RankMinor, backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
 	}
 	return true
 }
@@ -55,23 +55,23 @@ func (s *Server) doctorBackups(ctx context.Context) []api.Check {
 	return checks
 }
 
-func checkText(f diagnosis.Finding) string {
+func checkText(f status.Finding) string {
 	problem := f.Problem()
 	return terminal.WithFullStop(problem.Text) + " " + problem.Next
 }
 
 // backupNotices returns what is worth knowing about a service's backups, although the newest one can be restored.
-func backupNotices(state *core.State, service string) []diagnosis.Finding {
-	var findings []diagnosis.Finding
+func backupNotices(state *core.State, service string) []status.Finding {
+	var findings []status.Finding
 	if damage, has := damageOf(state, core.ServiceName(service)); has && !damage.isUrgent() {
 		findings = append(findings, damage.finding(service))
 	}
 	newest, _ := backupTable.Get(state, service)
 	canEncrypt := state.Level >= core.LevelSafeDefaults
 	if newest.Value.Plain && canEncrypt {
-		findings = append(findings, diagnosis.Finding{
-			Kind: diagnosis.KindBackup, Subject: diagnosis.AboutService(service), Variant: "plain",
-			Title:  diagnosis.Its("backups in %s are not encrypted", newest.Value.To),
+		findings = append(findings, status.Finding{
+			Kind: status.KindBackup, Subject: status.AboutService(service), Variant: "plain",
+			Title:  status.Its("backups in %s are not encrypted", newest.Value.To),
 			Effect: "Whoever has access to them can read the secrets of the front-end, and can replace them",
 			Steps:  []string{"run `keepone volume backup encrypt --to " + newest.Value.To + "`"},
 		})
@@ -83,34 +83,34 @@ func backupNotices(state *core.State, service string) []diagnosis.Finding {
 func hasRun(svc core.Service) bool { return svc.LastHolder != "" }
 
 // backupProblems returns the problems of a service's backups. newest is nil if there is neither a backup nor a schedule.
-func backupProblems(state *core.State, service string, newest *NewestBackup) []diagnosis.Finding {
+func backupProblems(state *core.State, service string, newest *NewestBackup) []status.Finding {
 	spec := state.Spec.Service(core.ServiceName(service))
 	switch {
 	case spec == nil || spec.Backup.Declined:
 		return nil
 	case newest != nil && newest.Late:
-		return []diagnosis.Finding{lateBackup(service, newest)}
+		return []status.Finding{lateBackup(service, newest)}
 	case newest != nil && newest.Time != "":
 		return nil
 	case state.Level < core.LevelSafeDefaults: // the document can't decline backups yet
 		return nil
 	}
-	return []diagnosis.Finding{missingBackup(*spec)}
+	return []status.Finding{missingBackup(*spec)}
 }
 
 // lateBackup describes a schedule whose backups are missing.
-func lateBackup(service string, b *NewestBackup) diagnosis.Finding {
-	f := diagnosis.Finding{
-		Kind: diagnosis.KindBackup, Subject: diagnosis.AboutService(service), Variant: "late",
-		Title: diagnosis.It("has no backup"),
+func lateBackup(service string, b *NewestBackup) status.Finding {
+	f := status.Finding{
+		Kind: status.KindBackup, Subject: status.AboutService(service), Variant: "late",
+		Title: status.It("has no backup"),
 		Steps: []string{"fix the cause, then `keepone volume backup " + service + "`. Without that the schedule tries again within 15 minutes"},
 	}
 	switch {
 	case b.Time != "" && b.Age == 0:
-		f.Title = diagnosis.Its("newest backup is dated in the future, %s", b.Time)
+		f.Title = status.Its("newest backup is dated in the future, %s", b.Time)
 		f.Cause = "the clock of a node is wrong, or was wrong"
 	case b.Time != "":
-		f.Title = diagnosis.Its("newest backup is %s old", terminal.Duration(b.Age))
+		f.Title = status.Its("newest backup is %s old", terminal.Duration(b.Age))
 	}
 	if b.Failure != "" {
 		f.Effect = "The last attempt failed: " + b.Failure
@@ -119,10 +119,10 @@ func lateBackup(service string, b *NewestBackup) diagnosis.Finding {
 }
 
 // missingBackup describes a service that has never been backed up.
-func missingBackup(spec core.ServiceSpec) diagnosis.Finding {
-	f := diagnosis.Finding{
-		Kind: diagnosis.KindBackup, Subject: diagnosis.AboutService(spec.Name), Variant: "missing",
-		Title:  diagnosis.It("has no backup"),
+func missingBackup(spec core.ServiceSpec) status.Finding {
+	f := status.Finding{
+		Kind: status.KindBackup, Subject: status.AboutService(spec.Name), Variant: "missing",
+		Title:  status.It("has no backup"),
 		Effect: "If its volume is lost, the service can't be restored",
 	}
 	const decline = "to do without backups, set `to = \"none\"` in [service.backup] with `keepone config edit`"

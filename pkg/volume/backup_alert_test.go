@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 func TestServiceWithoutBackup(t *testing.T) {
@@ -29,8 +29,8 @@ func TestServiceWithoutBackup(t *testing.T) {
 		"before the finalization": {level: core.LevelPatience},
 	} {
 		t.Run(name, func(t *testing.T) {
-			snapshot := reporttest.Healthy()
-			before := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Tolerance
+			snapshot := statustest.Healthy()
+			before := status.NewStatus(snapshot, []status.Feature{Status}).Tolerance
 			snapshot.State.Level = c.level
 			snapshot.State.Spec.Services = slices.Clone(snapshot.State.Spec.Services)
 			snapshot.State.Spec.Services[0].Backup = c.schedule
@@ -38,13 +38,13 @@ func TestServiceWithoutBackup(t *testing.T) {
 				row := core.Row{Value: `{"Time":"2020-01-01T00:00:00Z","To":"/mnt"}`}
 				snapshot.State.Tables = map[core.TableName]map[string]core.Row{backupTable.Name: {"front": row}}
 			}
-			status := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
-			i := slices.IndexFunc(status.Problems, func(p diagnosis.Problem) bool { return p.Kind == diagnosis.KindBackup })
-			if (i >= 0) != (c.advice != "") || (i >= 0 && !strings.Contains(status.Problems[i].Next, c.advice)) {
-				t.Errorf("got the problems %+v", status.Problems)
+			st := status.NewStatus(snapshot, []status.Feature{Status})
+			i := slices.IndexFunc(st.Problems, func(p status.Problem) bool { return p.Kind == status.KindBackup })
+			if (i >= 0) != (c.advice != "") || (i >= 0 && !strings.Contains(st.Problems[i].Next, c.advice)) {
+				t.Errorf("got the problems %+v", st.Problems)
 			}
-			if status.Tolerance.Answer != before.Answer {
-				t.Errorf("the tolerance has changed to %+v", status.Tolerance)
+			if st.Tolerance.Answer != before.Answer {
+				t.Errorf("the tolerance has changed to %+v", st.Tolerance)
 			}
 			s := &Server{Server: &requests.Server{Cluster: &requeststest.OneMember{Has: snapshot.State}}}
 			checks := s.doctorBackups(t.Context())

@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const wrongByAYear = 365 * 24 * time.Hour
@@ -35,7 +35,7 @@ func TestScheduleWithAWrongClock(t *testing.T) {
 }
 
 func TestBackupFromTheFutureIsAProblem(t *testing.T) {
-	status := diagnosis.NewStatus(withBackup(-365), []diagnosis.Feature{Status})
+	status := status.NewStatus(withBackup(-365), []status.Feature{Status})
 	if !BackupOf.Of(status.Services[0].Extra).Late || len(status.Problems) != 1 || !strings.Contains(status.Problems[0].Text, "in the future") {
 		t.Errorf("got the problems %+v", status.Problems)
 	}

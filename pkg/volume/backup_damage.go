@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
@@ -27,12 +27,12 @@ type backupDamage struct {
 
 const kindDamage = "backup-damage"
 
-var damageAlert = diagnosis.Alert{Kind: kindDamage, Title: "Backups damaged", After: time.Minute, Check: checkDamage}
+var damageAlert = status.Alert{Kind: kindDamage, Title: "Backups damaged", After: time.Minute, Check: checkDamage}
 
-func checkDamage(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) bool {
+func checkDamage(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
 	for _, svc := range s.Services {
 		if d, has := damageOf(&snapshot.State, core.ServiceName(svc.Name)); has && d.isUrgent() {
-			list.Report(diagnosis.RankMinor, d.finding(svc.Name))
+			list.Report(status.RankMinor, d.finding(svc.Name))
 		}
 	}
 	return true
@@ -57,10 +57,10 @@ func usesDestination(state *core.State, service core.ServiceName, to string) boo
 // isUrgent reports whether the damage is a warning. Older damage is only a notice, because it lasts until its backups expire.
 func (d backupDamage) isUrgent() bool { return d.IsNew || d.NewestIsLost }
 
-func (d backupDamage) finding(service string) diagnosis.Finding {
-	f := diagnosis.Finding{
-		Kind: kindDamage, Subject: diagnosis.AboutService(service), Variant: "damaged",
-		Title:  diagnosis.Fact("%d of its backups in %s can't be restored", d.Unusable, d.To),
+func (d backupDamage) finding(service string) status.Finding {
+	f := status.Finding{
+		Kind: kindDamage, Subject: status.AboutService(service), Variant: "damaged",
+		Title:  status.Fact("%d of its backups in %s can't be restored", d.Unusable, d.To),
 		Cause:  d.Reason,
 		Effect: "The newest backup is not affected",
 		Steps:  []string{fmt.Sprintf("check the storage of %s. `keepone volume backup list` shows the usable backups", d.To)},

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
@@ -156,14 +156,14 @@ func (s *Server) backupKey(ctx context.Context, _ requests.Caller, request KeyRe
 }
 
 // unsavedKeys returns a finding for each directory whose backups would be lost with the cluster.
-func unsavedKeys(state *core.State) []diagnosis.Finding {
-	var findings []diagnosis.Finding
+func unsavedKeys(state *core.State) []status.Finding {
+	var findings []status.Finding
 	rows := unsavedTable.All(state)
 	for _, row := range slices.Sorted(maps.Keys(rows)) {
 		to := rows[row].Value.To
-		findings = append(findings, diagnosis.Finding{
-			Kind: diagnosis.KindBackup, Subject: diagnosis.AboutCluster(),
-			Title:  diagnosis.Complete("only the cluster has the key of the backups in %s", to),
+		findings = append(findings, status.Finding{
+			Kind: status.KindBackup, Subject: status.AboutCluster(),
+			Title:  status.Complete("only the cluster has the key of the backups in %s", to),
 			Effect: "If the cluster is lost, they can't be restored",
 			Steps:  []string{fmt.Sprintf("run `keepone volume backup key --to %s --key-file FILE`, and keep that file outside the cluster", to)},
 		})

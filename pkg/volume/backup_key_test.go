@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
@@ -19,6 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
@@ -75,10 +75,10 @@ func (k *keyTest) keyOfBackup() (string, error) {
 // problems returns the status's problems of backups, as a caller sees them.
 func (k *keyTest) problems() string {
 	snapshot := api.Snapshot{State: requests.WithoutSecrets(k.cluster.State())}
-	status := diagnosis.Status{Services: []diagnosis.Service{{Name: "one"}}}
-	var list diagnosis.Problems
-	problems(snapshot, status, &list)
-	checkDamage(snapshot, status, &list)
+	st := status.Status{Services: []status.Service{{Name: "one"}}}
+	var list status.Problems
+	problems(snapshot, st, &list)
+	checkDamage(snapshot, st, &list)
 	var texts []string
 	for _, p := range slices.Concat(list[:]...) {
 		texts = append(texts, fmt.Sprint(p.Severity, ": ", p.Text))

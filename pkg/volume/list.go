@@ -5,8 +5,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
@@ -30,7 +30,7 @@ type Snapshot struct {
 
 // NewSnapshotList returns the snapshots of a service's volume.
 func NewSnapshotList(service string, all []ceph.Snapshot) SnapshotList {
-	s := SnapshotList{Schema: diagnosis.Schema, Service: service, Snapshots: []Snapshot{}}
+	s := SnapshotList{Schema: status.Schema, Service: service, Snapshots: []Snapshot{}}
 	for _, one := range all {
 		s.Snapshots = append(s.Snapshots, Snapshot{
 			Name: one.Name, At: one.Created.UTC().Format(time.RFC3339), Size: one.Size, Keepone: one.Own, taken: one.Created,
@@ -81,7 +81,7 @@ type Backup struct {
 
 // NewBackupList returns the backups of each service in a directory.
 func NewBackupList(lists []backup.List) BackupList {
-	out := BackupList{Schema: diagnosis.Schema, Backups: []Backup{}}
+	out := BackupList{Schema: status.Schema, Backups: []Backup{}}
 	for _, list := range lists {
 		for i, b := range list {
 			one := Backup{Service: string(b.Service), Number: b.Number, Full: b.Full(), Bytes: b.Size, Volume: b.ImageSize, File: b.File}

@@ -5,13 +5,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/share"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // OwnShares has the state of each service's shares on a node, in its api.Own. Whether the node is a candidate
@@ -115,24 +115,24 @@ const kindShare = "share"
 
 // shareProblems returns findings for a container that lacks a share, and for nodes that can't use an optional one.
 // A node that can't use another share is no candidate, which is reported already.
-func shareProblems(snapshot api.Snapshot, svc diagnosis.Service) []diagnosis.Finding {
+func shareProblems(snapshot api.Snapshot, svc status.Service) []status.Finding {
 	name := core.ServiceName(svc.Name)
 	spec := snapshot.State.Spec.Service(name)
 	if spec == nil {
 		return nil
 	}
-	var list []diagnosis.Finding
+	var list []status.Finding
 	for _, s := range spec.Shares {
 		for _, node := range snapshot.State.NodeNames() {
 			state, isKnown := ShareStateOn(snapshot.Facts, node, name, s)
 			switch {
 			case !isKnown:
-			case state.NotInContainer && string(node) == svc.Holder && svc.State == diagnosis.StateRunning:
+			case state.NotInContainer && string(node) == svc.Holder && svc.State == status.StateRunning:
 				list = append(list, missingShareProblem(svc, state))
 			case state.Problem != "" && s.Optional:
-				list = append(list, diagnosis.Finding{
-					Kind: kindShare, Subject: diagnosis.AboutNode(node),
-					Title: diagnosis.It("would start %s without the share at %s", name, s.Path),
+				list = append(list, status.Finding{
+					Kind: kindShare, Subject: status.AboutNode(node),
+					Title: status.It("would start %s without the share at %s", name, s.Path),
 					Cause: state.Problem,
 					Steps: []string{"fix the cause"},
 				})
@@ -142,10 +142,10 @@ func shareProblems(snapshot api.Snapshot, svc diagnosis.Service) []diagnosis.Fin
 	return list
 }
 
-func missingShareProblem(svc diagnosis.Service, state ShareState) diagnosis.Finding {
-	f := diagnosis.Finding{
-		Kind: kindShare, Subject: diagnosis.AboutService(svc.Name),
-		Title:  diagnosis.It("runs without the share at %s", state.Share.Path),
+func missingShareProblem(svc status.Service, state ShareState) status.Finding {
+	f := status.Finding{
+		Kind: kindShare, Subject: status.AboutService(svc.Name),
+		Title:  status.It("runs without the share at %s", state.Share.Path),
 		Cause:  "its container was started before the node had this mount, or before the share was configured",
 		Effect: "OpenNebula can't use the datastores on it",
 		Steps:  []string{"restart the service: `keepone service restart " + svc.Name + "`"},

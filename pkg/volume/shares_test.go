@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/share"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // TestShareProblems goes from what the holder has checked to the findings of the status.
@@ -37,7 +37,7 @@ func TestShareProblems(t *testing.T) {
 			Facts: api.Facts{Self: "n1", Own: map[core.NodeName]api.Own{"n1": own}},
 		}
 		got := ""
-		for _, f := range shareProblems(snapshot, diagnosis.Service{Name: "one", Holder: "n1", State: diagnosis.StateRunning}) {
+		for _, f := range shareProblems(snapshot, status.Service{Name: "one", Holder: "n1", State: status.StateRunning}) {
 			got += f.Problem().Text
 		}
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {

@@ -5,11 +5,11 @@ import (
 	"math"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
@@ -18,7 +18,7 @@ import (
 // OwnUse has the volumes that are mounted on a node, in its api.Own.
 const OwnUse api.Field[map[core.ServiceName]Use] = "Volumes"
 
-// The members of a diagnosis.Service.
+// The members of a status.Service.
 const (
 	// SpaceOf is read on the holder every 10 s. Missing if the volume is not mounted, or if the holder
 	// does not report.
@@ -29,10 +29,10 @@ const (
 )
 
 // Status is this feature's part of a status.
-var Status = diagnosis.Feature{
-	ServiceFields: []diagnosis.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
-	Alerts: []diagnosis.Alert{backupAlert, damageAlert},
-	Metrics: []diagnosis.Metric{
+var Status = status.Feature{
+	ServiceFields: []status.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
+	Alerts: []status.Alert{backupAlert, damageAlert},
+	Metrics: []status.Metric{
 		{Name: "backup_age_seconds", Help: "Age of the newest backup that was read back. Missing if there is none.", Labels: []string{"service"}, Collect: collectAge},
 		{
 			Name: "backup_failing", Help: "1 if the newest scheduled backup failed, also if none has ever worked. Missing without a schedule or a backup.",
@@ -43,7 +43,7 @@ var Status = diagnosis.Feature{
 	},
 }
 
-func describe(snapshot api.Snapshot, s *diagnosis.Status) {
+func describe(snapshot api.Snapshot, s *status.Status) {
 	mounted := map[core.NodeName]map[core.ServiceName]Use{}
 	for node, own := range snapshot.Facts.Own {
 		if snapshot.Facts.View.Nodes[node].Report != nil || node == snapshot.Facts.Self { // otherwise its newest report may be old
@@ -61,17 +61,17 @@ func describe(snapshot api.Snapshot, s *diagnosis.Status) {
 	}
 }
 
-func problems(snapshot api.Snapshot, s diagnosis.Status, list *diagnosis.Problems) {
+func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, svc := range s.Services {
-		list.Report(diagnosis.RankMinor, spaceProblems(svc)...)
-		list.Report(diagnosis.RankAtRisk, snapshotProblems(snapshot, svc)...)
-		list.Report(diagnosis.RankAtRisk, shareProblems(snapshot, svc)...)
-		list.Report(diagnosis.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
+		list.Report(status.RankMinor, spaceProblems(svc)...)
+		list.Report(status.RankAtRisk, snapshotProblems(snapshot, svc)...)
+		list.Report(status.RankAtRisk, shareProblems(snapshot, svc)...)
+		list.Report(status.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
 	}
-	list.Report(diagnosis.RankMinor, unsavedKeys(&snapshot.State)...)
+	list.Report(status.RankMinor, unsavedKeys(&snapshot.State)...)
 }
 
-func printService(p *terminal.Printer, svc diagnosis.Service) {
+func printService(p *terminal.Printer, svc status.Service) {
 	if b := BackupOf.Of(svc.Extra); b != nil && b.Time != "" {
 		p.Wrap("", "  ", fmt.Sprintf("Newest backup of %s: %s ago, to %s.", svc.Name, terminal.Duration(b.Age), b.To), 0)
 	}
@@ -80,7 +80,7 @@ func printService(p *terminal.Printer, svc diagnosis.Service) {
 	}
 }
 
-func collectAge(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+func collectAge(_ api.Snapshot, s status.Status, gauge status.Gauge) {
 	for _, svc := range s.Services {
 		if b := BackupOf.Of(svc.Extra); b != nil && b.Time != "" {
 			gauge(b.Age, svc.Name)
@@ -88,16 +88,16 @@ func collectAge(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
 	}
 }
 
-func collectFailing(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+func collectFailing(_ api.Snapshot, s status.Status, gauge status.Gauge) {
 	for _, svc := range s.Services {
 		if b := BackupOf.Of(svc.Extra); b != nil {
-			gauge(diagnosis.Number(b.Failure != ""), svc.Name)
+			gauge(status.Number(b.Failure != ""), svc.Name)
 		}
 	}
 }
 
-func spaceMetric(name, help string, bytes func(*Space) uint64) diagnosis.Metric {
-	return diagnosis.Metric{Name: name, Help: help, Labels: []string{"service", "holder"}, Collect: func(_ api.Snapshot, s diagnosis.Status, gauge diagnosis.Gauge) {
+func spaceMetric(name, help string, bytes func(*Space) uint64) status.Metric {
+	return status.Metric{Name: name, Help: help, Labels: []string{"service", "holder"}, Collect: func(_ api.Snapshot, s status.Status, gauge status.Gauge) {
 		for _, svc := range s.Services {
 			if v := SpaceOf.Of(svc.Extra); v != nil {
 				gauge(float64(bytes(v)), svc.Name, svc.Holder)
@@ -134,23 +134,23 @@ func (v Space) isLarger() bool {
 }
 
 // spaceProblems warns before a volume is full.
-func spaceProblems(s diagnosis.Service) []diagnosis.Finding {
+func spaceProblems(s status.Service) []status.Finding {
 	v := SpaceOf.Of(s.Extra)
 	if v == nil {
 		return nil
 	}
-	var list []diagnosis.Finding
+	var list []status.Finding
 	if v.isLarger() {
-		list = append(list, diagnosis.Finding{
-			Kind: "grow", Subject: diagnosis.AboutService(s.Name),
-			Title: diagnosis.Its("file system is only %s, but its volume is %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
+		list = append(list, status.Finding{
+			Kind: "grow", Subject: status.AboutService(s.Name),
+			Title: status.Its("file system is only %s, but its volume is %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
 			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, phrase.SizeSetting(v.Size))},
 		})
 	}
 	if v.ThinPool >= lun.PoolWarning {
-		list = append(list, diagnosis.Finding{
-			Kind: "thin-pool", Subject: diagnosis.AboutService(s.Name),
-			Title:  diagnosis.Fact("the thin pool on its LUN is %.0f%% full, and gets no snapshots", math.Floor(100*v.ThinPool)),
+		list = append(list, status.Finding{
+			Kind: "thin-pool", Subject: status.AboutService(s.Name),
+			Title:  status.Fact("the thin pool on its LUN is %.0f%% full, and gets no snapshots", math.Floor(100*v.ThinPool)),
 			Effect: "When it is full, the service fails",
 			Steps: []string{
 				fmt.Sprintf("remove some of `keepone volume snapshot list %s`. Or grow the LUN, then `keepone volume grow %[1]s --size %s`", s.Name, phrase.SizeSetting(v.Size)),
@@ -158,15 +158,15 @@ func spaceProblems(s diagnosis.Service) []diagnosis.Finding {
 		})
 	}
 	if v.Usage() >= UsageWarning {
-		f := diagnosis.Finding{
-			Kind: "space", Subject: diagnosis.AboutService(s.Name),
-			Title:  diagnosis.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
+		f := status.Finding{
+			Kind: "space", Subject: status.AboutService(s.Name),
+			Title:  status.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
 			Cause:  terminal.FormatSize(v.Free) + " are free",
 			Effect: "When it is full, the service fails",
 			Steps:  []string{fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(10, v.Size>>32))},
 		}
 		if v.Free < blockfs.FullBelow {
-			f.JoinsCard = diagnosis.CardID(diagnosis.KindStorage, s.Holder) // the holder reports that it could not start the service again
+			f.JoinsCard = status.CardID(status.KindStorage, s.Holder) // the holder reports that it could not start the service again
 		}
 		list = append(list, f)
 	}
@@ -174,7 +174,7 @@ func spaceProblems(s diagnosis.Service) []diagnosis.Finding {
 }
 
 // snapshotProblems warns before the service's image has so many snapshots that no node can map it.
-func snapshotProblems(snapshot api.Snapshot, s diagnosis.Service) []diagnosis.Finding {
+func snapshotProblems(snapshot api.Snapshot, s status.Service) []status.Finding {
 	most, spec := 0, snapshot.State.Spec.Service(core.ServiceName(s.Name))
 	for _, v := range snapshot.Facts.View.Nodes {
 		if v.Report != nil {
@@ -184,9 +184,9 @@ func snapshotProblems(snapshot api.Snapshot, s diagnosis.Service) []diagnosis.Fi
 	if most == 0 || spec == nil {
 		return nil
 	}
-	return []diagnosis.Finding{{
-		Kind: "snapshots", Subject: diagnosis.AboutService(s.Name),
-		Title: diagnosis.Its("volume has too many snapshots"),
+	return []status.Finding{{
+		Kind: "snapshots", Subject: status.AboutService(s.Name),
+		Title: status.Its("volume has too many snapshots"),
 		Cause: ceph.SnapshotWarning(spec.Volume.Name(), most),
 		Steps: []string{fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name())},
 	}}

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // TestVolumeIsLarger: a file system's own data is no reason to warn.
@@ -39,11 +39,11 @@ func TestManySnapshots(t *testing.T) {
 	t.Parallel()
 	b := api.Snapshot{State: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}}}
 	b.Facts.View.Nodes = map[core.NodeName]core.NodeView{"a": {}, "b": {Report: &core.Report{Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}}}}
-	if got := snapshotProblems(b, diagnosis.Service{Name: "one"}); len(got) != 0 {
+	if got := snapshotProblems(b, status.Service{Name: "one"}); len(got) != 0 {
 		t.Errorf("with few snapshots: %+v", got)
 	}
 	b.Facts.View.Nodes["b"].Report.Ready["one"] = core.Ready{OK: true, Snapshots: 420}
-	got := snapshotProblems(b, diagnosis.Service{Name: "one"})
+	got := snapshotProblems(b, status.Service{Name: "one"})
 	if len(got) != 1 || !strings.Contains(got[0].Cause, "rbd/one has 420 snapshots") || !strings.Contains(got[0].Steps[0], "rbd snap ls rbd/one") {
 		t.Errorf("with many: %+v", got)
 	}
@@ -59,14 +59,14 @@ func TestFullVolumeHasOneCard(t *testing.T) {
 		"full":                          {free: 4096, cause: "the volume of front is full", want: 1},
 		"nearly full, with a wrong key": {free: 1 << 30, cause: "Ceph denies client.keepone", want: 2},
 	} {
-		snapshot := reporttest.Healthy()
+		snapshot := statustest.Healthy()
 		var own api.Own
 		OwnUse.Set(&own.Extra, map[core.ServiceName]Use{"front": {Size: 40 << 30, FileSystem: 39 << 30, Used: 38 << 30, Free: c.free}})
 		snapshot.Facts.Own = map[core.NodeName]api.Own{"a": own}
 		holder := snapshot.Facts.View.Nodes["a"]
 		holder.Report.Ready = map[core.ServiceName]core.Ready{"front": {Reason: c.cause}}
 
-		cards := diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status}).Cards
+		cards := status.NewStatus(snapshot, []status.Feature{Status}).Cards
 		if len(cards) != c.want {
 			t.Errorf("%s: got %d cards, want %d: %+v", name, len(cards), c.want, cards)
 		}
@@ -75,7 +75,7 @@ func TestFullVolumeHasOneCard(t *testing.T) {
 
 // withBackup is the healthy cluster with a nightly backup, the last one some days ago.
 func withBackup(days int) api.Snapshot {
-	snapshot := reporttest.Healthy()
+	snapshot := statustest.Healthy()
 	snapshot.State.Spec.Services = slices.Clone(snapshot.State.Spec.Services)
 	snapshot.State.Spec.Services[0].Backup = core.BackupSpec{Every: 24 * time.Hour, Place: core.BackupPlace{To: "/mnt/nas/keepone"}}
 	svc := snapshot.State.Services["front"]
@@ -89,7 +89,7 @@ func withBackup(days int) api.Snapshot {
 
 // grown is a service with a volume that is larger than its file system, and nearly full.
 func grown() api.Snapshot {
-	snapshot := reporttest.Healthy()
+	snapshot := statustest.Healthy()
 	var own api.Own
 	OwnUse.Set(&own.Extra, map[core.ServiceName]Use{
 		"front": {Size: 60 << 30, FileSystem: 39 << 30, Used: 35 << 30, Free: 3 << 29},
@@ -99,16 +99,16 @@ func grown() api.Snapshot {
 }
 
 func TestGolden(t *testing.T) {
-	status := func(snapshot api.Snapshot) diagnosis.Status {
-		return diagnosis.NewStatus(snapshot, []diagnosis.Feature{Status})
+	status := func(snapshot api.Snapshot) status.Status {
+		return status.NewStatus(snapshot, []status.Feature{Status})
 	}
 	for name, text := range map[string]string{
-		"status-volume.txt":      reporttest.Text(t, report.StatusText, status(grown())),
-		"status-volume.json":     reporttest.JSON(t, status(grown()).Services),
-		"status-backup.txt":      reporttest.Text(t, report.StatusText, status(withBackup(1))),
-		"status-backup-late.txt": reporttest.Text(t, report.StatusText, status(withBackup(4))),
-		"status-backup.json":     reporttest.JSON(t, status(withBackup(4)).Services),
+		"status-volume.txt":      statustest.Text(t, report.StatusText, status(grown())),
+		"status-volume.json":     statustest.JSON(t, status(grown()).Services),
+		"status-backup.txt":      statustest.Text(t, report.StatusText, status(withBackup(1))),
+		"status-backup-late.txt": statustest.Text(t, report.StatusText, status(withBackup(4))),
+		"status-backup.json":     statustest.JSON(t, status(withBackup(4)).Services),
 	} {
-		t.Run(name, func(t *testing.T) { reporttest.Golden(t, name, text) })
+		t.Run(name, func(t *testing.T) { statustest.Golden(t, name, text) })
 	}
 }

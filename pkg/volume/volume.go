@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )
 
@@ -47,7 +47,7 @@ func Register(d *feature.Daemon) {
 	d.Loops = append(d.Loops, use.watch, s.thaw, s.removeKilledJobs)
 	watchShares(d, s.Cluster.State)
 	confinement.Register(d)
-	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctorBackups})
+	d.Checks = append(d.Checks, doctor.Check{OfCluster: s.doctorBackups})
 	d.WhenCurrent(snapshots.Run, s.KeepBackups, rehearsals.KeepClean)
 	d.Own = append(d.Own, func(own *api.Own) { OwnUse.Set(&own.Extra, use.newest()) })
 }

@@ -13,12 +13,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Role determines the permissions of a token's owner on the web page.
@@ -200,7 +200,7 @@ type ListedToken struct {
 
 // NewTokenList returns the tokens that keeponed listed at a time.
 func NewTokenList(list Tokens, now time.Time) TokenList {
-	out := TokenList{Schema: diagnosis.Schema, Tokens: []ListedToken{}}
+	out := TokenList{Schema: status.Schema, Tokens: []ListedToken{}}
 	for _, t := range list.Tokens {
 		out.Tokens = append(out.Tokens, ListedToken{
 			Name: t.Name, Role: string(t.Role), Created: t.Created.UTC().Format(time.RFC3339), Expires: now.Add(t.Left).UTC().Format(time.RFC3339),

@@ -13,8 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/web/launch"
@@ -100,7 +100,7 @@ func Register(d *feature.Daemon) {
 		Program: filepath.Join(d.Programs, "keepone-web"), Node: d.File.Name, Web: d.File.Web, Links: d.File.Links, Socket: socket,
 		Keys: d.Keys, Log: d.Log, Stderr: d.Stderr,
 	})
-	d.Checks = append(d.Checks, readiness.Check{What: "web page", Problem: page.Problem, Good: "is served"})
+	d.Checks = append(d.Checks, doctor.Check{What: "web page", Problem: page.Problem, Good: "is served"})
 	d.Loops = append(d.Loops, func(ctx context.Context) { s.servePage(ctx, socket, page) })
 }
 

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const (
@@ -87,14 +87,14 @@ func (c *Cluster) actAsHostGuard(ctx context.Context, conn *net.UDPConn, heartbe
 
 // ExpectHostsHeard returns an error unless the status shows every standalone host as online.
 func (c *Cluster) ExpectHostsHeard(ctx context.Context) error {
-	var status struct{ Hosts []diagnosis.Host }
+	var st struct{ Hosts []status.Host }
 	out, _ := c.AnyUp().Exec(ctx, c.Program(), "status", "-o", "json") // with a problem the exit code is 1
-	if err := json.Unmarshal([]byte(out), &status); err != nil {
+	if err := json.Unmarshal([]byte(out), &st); err != nil {
 		return fmt.Errorf("read the status: %w", err)
 	}
 	online := 0
-	for _, host := range status.Hosts {
-		if host.State == diagnosis.HostOnline {
+	for _, host := range st.Hosts {
+		if host.State == status.HostOnline {
 			online++
 		}
 	}

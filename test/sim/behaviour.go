@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Behaviour plays a plan, and returns what happened without any sentence of the product: the typed fields of each
@@ -36,7 +36,7 @@ func Behaviour(p Plan) []string {
 	return append(lines, fmt.Sprintf("end at %s: %d violations, stalled=%t", outcome.Time, len(outcome.Broken), outcome.Stalled != ""))
 }
 
-func cardFacts(status diagnosis.Status) string {
+func cardFacts(status status.Status) string {
 	var text strings.Builder
 	for _, c := range status.Cards {
 		fmt.Fprintf(&text, " [%s %s wait=%t steps=%d details=%d mutable=%t]", c.ID, c.Severity, c.Wait, len(c.Steps), len(c.Details), c.CanBeMuted())

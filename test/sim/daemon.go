@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
@@ -51,8 +51,8 @@ type daemon struct {
 	wake          chan struct{} // 1: wakes the leader
 	reportNow     chan struct{} // 1: send a report now
 	leaderChanged chan struct{} // 1: hint has changed
-	storage       *readiness.Storage
-	uplinks       *readiness.Uplinks
+	storage       *doctor.Storage
+	uplinks       *doctor.Uplinks
 	checkNow      chan struct{} // 1: check the storage now
 	devices       fenceDevices
 	agent         *agent.Agent
@@ -118,11 +118,11 @@ func (n *node) startDaemon() {
 	n.spawn(d, func(p *process) { d.leader.Run(p.ctx(p.within(0))) })
 	n.spawn(d, func(p *process) { d.newExecutor().Run(p.ctx(p.within(0))) })
 	n.spawn(d, func(p *process) { d.newReporter().Run(p.ctx(p.within(0))) })
-	d.storage = readiness.NewStorage(readiness.NewCeph(func() readiness.Connection { return cephConnection{d} }), nil, host{})
+	d.storage = doctor.NewStorage(doctor.NewCeph(func() doctor.Connection { return cephConnection{d} }), nil, host{})
 	n.spawn(d, func(p *process) {
 		d.storage.Watch(p.ctx(p.within(0)), d.checkNow, func() core.State { return *d.state() }, func() { nudge(d.reportNow); d.stir() })
 	})
-	d.uplinks = readiness.NewUplinks(n.name, clientNetwork{n})
+	d.uplinks = doctor.NewUplinks(n.name, clientNetwork{n})
 	n.spawn(d, func(p *process) {
 		d.uplinks.Watch(p.ctx(p.within(0)), func() core.State { return *d.state() }, func() { nudge(d.reportNow); d.stir() })
 	})
@@ -363,7 +363,7 @@ type cephConnection struct{ d *daemon }
 
 func (c cephConnection) Close() {}
 
-// Do implements readiness.Connection.
+// Do implements doctor.Connection.
 func (c cephConnection) Do(ctx context.Context, r helper.Request) (helper.Response, error) {
 	p := processOf(ctx)
 	ceph := p.w.ceph

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 	"github.com/keepone-ha/keepone/pkg/operate/power"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // A daemon uses the fence devices through the product's own reader, checks and levels. bmc.go and outlets.go are the
@@ -38,7 +38,7 @@ const (
 // fenceDevices are the parts of a daemon that use fence devices.
 type fenceDevices struct {
 	reader   *fence.Reader
-	checks   *readiness.BMCs
+	checks   *doctor.BMCs
 	power    *power.Switch
 	checkNow chan struct{} // 1: an operator runs `keepone fence check`
 }
@@ -62,11 +62,11 @@ func (d *daemon) connectDevices() {
 	reader := fence.NewReader(func(name core.NodeName, spec core.BMCSpec) (fence.Handle, error) {
 		return d.n.openDevices(d.n.w.names[name], spec), nil
 	})
-	machines := readiness.NewMachines(d.n.name, d.observer.LastHeard, d.askMachine, log)
+	machines := doctor.NewMachines(d.n.name, d.observer.LastHeard, d.askMachine, log)
 	reader.Know(machines)
 	d.devices = fenceDevices{
 		reader:   reader,
-		checks:   readiness.NewBMCs(d.n.name, reader, machines, agentParts{d}.Watch, func() { nudge(d.reportNow); d.stir() }),
+		checks:   doctor.NewBMCs(d.n.name, reader, machines, agentParts{d}.Watch, func() { nudge(d.reportNow); d.stir() }),
 		power:    power.New(func() core.State { return *d.state() }, reader, log),
 		checkNow: make(chan struct{}, 1),
 	}
@@ -86,13 +86,13 @@ func (d *daemon) checkDevices(p *process) {
 	}
 }
 
-// askMachine returns the system UUID of a member. It implements readiness.Call.
+// askMachine returns the system UUID of a member. It implements doctor.Call.
 func (d *daemon) askMachine(_ context.Context, name core.NodeName, _ string, _, out any) error {
 	m := d.n.w.names[name]
 	if m.daemon == nil || (m != d.n && !d.n.w.net.connected(d.n, m)) {
 		return errors.New("no response")
 	}
-	out.(*readiness.Machine).UUID = guidOf(m.id)
+	out.(*doctor.Machine).UUID = guidOf(m.id)
 	return nil
 }
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // On an ordinary day no machine fails. Each disturbance stays within the table in docs/safety.md, so keepone must not power
@@ -111,7 +111,7 @@ func orderlyReboot(w *World, n *node, _ Act) func() {
 	n.leaving = true
 	if !n.outside {
 		w.commit(n, func(s core.State) core.Command {
-			announcement, _ := diagnosis.ShutdownTable.Put(&s, string(n.name), struct{}{}) // an empty value can be encoded
+			announcement, _ := status.ShutdownTable.Put(&s, string(n.name), struct{}{}) // an empty value can be encoded
 			return announcement
 		})
 		n.shells.run(n.stopServices)

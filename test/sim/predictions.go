@@ -4,12 +4,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
@@ -118,7 +118,7 @@ func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.Protection
 		all = append(all, v)
 	}
 	all = append(all, w.verdictsOnVMs(lost, isUnplugged, vms, whatIf)...)
-	return append(all, summaries(diagnosis.NewStatus(snapshot, statusFeatures), isUnplugged, all)...)
+	return append(all, summaries(status.NewStatus(snapshot, statusFeatures), isUnplugged, all)...)
 }
 
 // waitOf returns the announced wait for a machine whose BMC can't show that it is off.
@@ -150,13 +150,13 @@ func (w *World) verdictsOnVMs(lost *node, isUnplugged bool, vms opennebula.Prote
 
 // summaries returns the promises of the status and of `doctor`. Their warnings are about all machines, and so can't be
 // disproved by the loss of one.
-func summaries(s diagnosis.Status, isUnplugged bool, details []verdict) []verdict {
+func summaries(s status.Status, isUnplugged bool, details []verdict) []verdict {
 	if isUnplugged && s.Tolerance.NeedsBMC {
 		return nil
 	}
 	isDoubtful := func(c api.Check) bool { return !c.OK || c.Note }
 	var sources []string
-	if s.Tolerance.Answer == diagnosis.ToleranceYes {
+	if s.Tolerance.Answer == status.ToleranceYes {
 		sources = append(sources, "status")
 	}
 	if !slices.ContainsFunc(report.ToleranceChecks(s.Tolerance), isDoubtful) {

@@ -5,22 +5,22 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // This file gives the operator and the checks what the commands of keepone would show.
 
-var statusFeatures = []diagnosis.Feature{opennebula.Status, opennebula.ProtectionStatus, planned.Status}
+var statusFeatures = []status.Feature{opennebula.Status, opennebula.ProtectionStatus, planned.Status}
 
 // status returns what `keepone status` shows. The cluster has a leader.
-func (w *World) status() diagnosis.Status { return diagnosis.NewStatus(w.snapshot(), statusFeatures) }
+func (w *World) status() status.Status { return status.NewStatus(w.snapshot(), statusFeatures) }
 
 // snapshot returns what the leader gives to the command line.
 func (w *World) snapshot() api.Snapshot {
@@ -32,7 +32,7 @@ func (w *World) snapshot() api.Snapshot {
 		Links: leader.daemon.linkAges(), BMC: map[core.NodeName]string{}, Forecast: leader.forecast(),
 	}
 	facts.View.CorosyncQuorate = leader.daemon.corosyncQuorate()
-	outlook := readiness.NewCephOutlook(state.Spec, w.surveyCeph(), facts.Now)
+	outlook := doctor.NewCephOutlook(state.Spec, w.surveyCeph(), facts.Now)
 	for _, n := range w.nodes {
 		if n.daemon != nil {
 			own := api.Own{Ceph: outlook}
@@ -76,11 +76,11 @@ func (w *World) hasAdvice(machine core.NodeName, words string) bool {
 	if !w.hasLeader() {
 		return false
 	}
-	advises := func(p diagnosis.Problem) bool {
+	advises := func(p status.Problem) bool {
 		isAbout := machine == "" || p.Finding().Subject.Name == string(machine)
 		return isAbout && strings.Contains(p.Next, words)
 	}
-	return slices.ContainsFunc(w.status().Cards, func(c diagnosis.Card) bool {
+	return slices.ContainsFunc(w.status().Cards, func(c status.Card) bool {
 		hasStep := machine == "" && strings.Contains(strings.Join(c.Steps, " "), words)
 		return !c.Wait && (hasStep || slices.ContainsFunc(c.Details, advises))
 	})

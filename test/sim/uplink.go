@@ -51,10 +51,10 @@ func unplugFlap(w *World, n *node, _ Act) func() {
 	return func() { flaps = false; delete(w.clients.unplugged, n) }
 }
 
-// clientNetwork implements readiness.Network for a node.
+// clientNetwork implements doctor.Network for a node.
 type clientNetwork struct{ n *node }
 
-// CarrierProblem implements readiness.Network.
+// CarrierProblem implements doctor.Network.
 func (c clientNetwork) CarrierProblem(string) (string, error) {
 	if c.n.w.clients.unplugged[c.n] {
 		return "eno1 has no carrier", nil
@@ -62,10 +62,10 @@ func (c clientNetwork) CarrierProblem(string) (string, error) {
 	return "", nil
 }
 
-// DropProblem implements readiness.Network.
+// DropProblem implements doctor.Network.
 func (clientNetwork) DropProblem(context.Context, string, netip.Addr) (string, error) { return "", nil }
 
-// Reaches implements readiness.Network. Addresses of services answer where their containers run.
+// Reaches implements doctor.Network. Addresses of services answer where their containers run.
 func (c clientNetwork) Reaches(_ context.Context, _ string, addr netip.Addr) (bool, error) {
 	w := c.n.w
 	if addr == router {

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -51,7 +51,7 @@ type forecast struct {
 	lost         *lab.Node
 	isUnplugged  bool
 	whatIf       report.WhatIf
-	tolerance    diagnosis.Tolerance
+	tolerance    status.Tolerance
 	doctorPasses bool
 	vms          opennebula.VMList
 
@@ -81,7 +81,7 @@ func (s *storm) forecastLoss(ctx context.Context, f fault, lost *lab.Node) (*for
 	found := &forecast{lost: lost, isUnplugged: f.kind.name == deadBMC}
 	_, err := s.Keepone(ctx, s.ask(lost), "doctor")
 	found.doctorPasses = err == nil
-	var status struct{ Tolerance diagnosis.Tolerance }
+	var status struct{ Tolerance status.Tolerance }
 	err = errors.Join(read(&found.whatIf, "what-if", "--lose", lost.Name, fmt.Sprintf("--bmc-dead=%t", found.isUnplugged)), read(&status, "status"))
 	found.tolerance = status.Tolerance
 	if s.site.cloud {
@@ -135,7 +135,7 @@ func (s *storm) compare(ctx context.Context, f *forecast, struck time.Time) {
 	if f.isUnplugged && f.tolerance.NeedsBMC {
 		return
 	}
-	s.count(fmt.Sprintf("the status (%s %s %v)", f.tolerance.Answer, f.tolerance.Unknown, f.tolerance.Gaps), f.tolerance.Answer == diagnosis.ToleranceYes, survives)
+	s.count(fmt.Sprintf("the status (%s %s %v)", f.tolerance.Answer, f.tolerance.Unknown, f.tolerance.Gaps), f.tolerance.Answer == status.ToleranceYes, survives)
 	if f.doctorPasses { // it also fails for causes that are no prediction
 		s.count("doctor", true, survives)
 	}

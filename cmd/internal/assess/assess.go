@@ -16,12 +16,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // FrontEnd is the machine of a front-end. *adopt.Site implements it.
@@ -52,7 +52,7 @@ func Run(ctx context.Context, front FrontEnd) (Report, error) {
 		return Report{}, err
 	}
 	a := &assessment{front: front, Report: Report{
-		Schema:   diagnosis.Schema,
+		Schema:   status.Schema,
 		FrontEnd: Machine{Name: fit.Host, System: fit.Release, Database: fit.Database, Bytes: fit.Bytes},
 		Hosts:    []Host{}, Obstacles: append([]string{}, fit.Obstacles...), Notes: append([]string{}, fit.Notes...),
 		Unchecked: append([]string{}, fit.Unchecked...),

@@ -33,7 +33,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/status"
+	"github.com/keepone-ha/keepone/pkg/status/collect"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 	"github.com/keepone-ha/keepone/pkg/storage/cephmon"
@@ -86,7 +86,7 @@ type App struct {
 
 	local    *rpc.Local
 	requests *requests.Server
-	status   *status.Collector
+	status   *collect.Collector
 	power    *power.Switch
 	offers   feature.Offers
 

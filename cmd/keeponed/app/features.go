@@ -17,9 +17,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/pins"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -52,7 +52,7 @@ func (a *App) register() feature.Offers {
 				return a.checks.surveys.do(ctx, a.file.Name, a.checks.checker.Ceph)
 			},
 			AskCeph:   func(ctx context.Context, r helper.Request) (helper.Response, error) { return a.checks.ceph.Ask(ctx, r) },
-			TimeBMCs:  func(ctx context.Context) []readiness.BMCTimes { return a.checks.bmcs.Time(ctx) },
+			TimeBMCs:  func(ctx context.Context) []doctor.BMCTimes { return a.checks.bmcs.Time(ctx) },
 			DecideNow: func() { wake(a.decideNow) }, ReportNow: func() { wake(a.reportNow) },
 		},
 	}
@@ -63,7 +63,7 @@ func (a *App) register() feature.Offers {
 	return d.Offers
 }
 
-// services implements feature.Services and status.Agent. The agent starts after the daemon's ports.
+// services implements feature.Services and collect.Agent. The agent starts after the daemon's ports.
 type services struct {
 	*probe.Prober
 	app *App

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/metrics"
+	"github.com/keepone-ha/keepone/pkg/status/metrics"
 )
 
 // Forget removes what makes a node a member of its cluster: its identity, its log, and what it

@@ -17,30 +17,30 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/dmcache"
 )
 
-// checks holds the parts of pkg/operate/readiness. Operators with read access may request checks that put load on
+// checks holds the parts of pkg/status/doctor. Operators with read access may request checks that put load on
 // BMCs or Ceph, so concurrent requests share one run of each check.
 type checks struct {
-	ceph        *readiness.Ceph
-	storage     *readiness.Storage
-	bmcs        *readiness.BMCs
+	ceph        *doctor.Ceph
+	storage     *doctor.Storage
+	bmcs        *doctor.BMCs
 	pins        fenceagent.Pins // of the fence devices
-	machines    *readiness.Machines
-	caches      *readiness.Caches
-	uplinks     *readiness.Uplinks
-	outlook     *readiness.OutlookWatch
-	checker     readiness.Checker
+	machines    *doctor.Machines
+	caches      *doctor.Caches
+	uplinks     *doctor.Uplinks
+	outlook     *doctor.OutlookWatch
+	checker     doctor.Checker
 	survey      func(context.Context) api.Ceph
 	public      func(core.State) core.State // removes the secrets
 	startFailed chan struct{}               // 1: check storage now
 
-	findings    shared[core.NodeName, readiness.Findings] // by this node's name, like the next three
+	findings    shared[core.NodeName, doctor.Findings] // by this node's name, like the next three
 	doctors     shared[core.NodeName, api.Doctor]
 	fenceChecks shared[core.NodeName, api.FenceCheck]
 	surveys     shared[core.NodeName, api.Ceph]
@@ -49,7 +49,7 @@ type checks struct {
 
 // newChecks connects the checks. They use the other parts of a when they run.
 func newChecks(a *App) *checks {
-	c := &checks{startFailed: make(chan struct{}, 1), ceph: readiness.NewCeph(func() readiness.Connection {
+	c := &checks{startFailed: make(chan struct{}, 1), ceph: doctor.NewCeph(func() doctor.Connection {
 		return storageHelper{helper.NewControl(a.helpers, a.ceph()), a}
 	})}
 	c.public = func(state core.State) core.State { return a.requests.Public(state) }
@@ -59,22 +59,22 @@ func newChecks(a *App) *checks {
 		return a.peers.Call(ctx, member, method, in, out)
 	}
 	heard := func(name core.NodeName) boottime.Time { return a.observer.LastHeard(name) }
-	c.storage = readiness.NewStorage(c.ceph, a.file.Links, host{a})
+	c.storage = doctor.NewStorage(c.ceph, a.file.Links, host{a})
 	c.storage.FollowKey(a.cephUser.Get)
-	c.machines = readiness.NewMachines(a.file.Name, heard, call, a.log)
+	c.machines = doctor.NewMachines(a.file.Name, heard, call, a.log)
 	a.bmcs.Know(c.machines)
-	c.bmcs = readiness.NewBMCs(
+	c.bmcs = doctor.NewBMCs(
 		a.file.Name, a.bmcs, c.machines,
 		func() (core.State, <-chan struct{}) { return a.replica.Watch() }, report,
 	)
-	c.caches = readiness.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
+	c.caches = doctor.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
 	c.survey = surveyWith(c.ceph.Survey, a)
-	c.uplinks = readiness.NewUplinksByVLAN(a.file.Name, readiness.LocalNetwork())
-	c.outlook = &readiness.OutlookWatch{
+	c.uplinks = doctor.NewUplinksByVLAN(a.file.Name, doctor.LocalNetwork())
+	c.outlook = &doctor.OutlookWatch{
 		Self: a.file.Name, Ceph: c.ceph, Changed: report,
 		Watch: func() (core.State, <-chan struct{}) { return a.replica.Watch() }, Now: func() core.Time { return a.replica.Now() },
 	}
-	c.checker = readiness.Checker{
+	c.checker = doctor.Checker{
 		Self: a.file.Name, State: state, Ceph: surveyWith(c.ceph.SurveyForDoctor, a),
 		Facts: a.factsForChecks, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
 		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
@@ -87,7 +87,7 @@ func newChecks(a *App) *checks {
 // activation writes that choice into the record, from which a stop works (I7).
 type mapperChooser struct {
 	agent.Starter
-	storage *readiness.Storage
+	storage *doctor.Storage
 	log     *slog.Logger
 }
 
@@ -117,9 +117,9 @@ func (h storageHelper) Do(ctx context.Context, r helper.Request) (helper.Respons
 
 // serve handles the requests of other members.
 func (c *checks) serve(peers *rpc.Node) {
-	peers.Handle(readiness.MethodFindings, c.serveFindings)
-	peers.Handle(readiness.MethodMachine, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
-		return readiness.LocalMachine(), nil
+	peers.Handle(doctor.MethodFindings, c.serveFindings)
+	peers.Handle(doctor.MethodMachine, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
+		return doctor.LocalMachine(), nil
 	})
 }
 
@@ -139,13 +139,13 @@ func (c *checks) serveFindings(ctx context.Context, _ core.NodeName, _ json.RawM
 }
 
 func (c *checks) opDoctor(ctx context.Context, _ rpc.Caller, _ json.RawMessage, send func(any) error) (any, error) {
-	ctx, stop := readiness.WithProgress(ctx, send)
+	ctx, stop := doctor.WithProgress(ctx, send)
 	defer stop()
 	return c.doctors.do(ctx, c.checker.Self, c.checker.Doctor)
 }
 
 func (c *checks) opFenceCheck(ctx context.Context, _ rpc.Caller, _ json.RawMessage, send func(any) error) (any, error) {
-	ctx, stop := readiness.WithProgress(ctx, send)
+	ctx, stop := doctor.WithProgress(ctx, send)
 	defer stop()
 	return c.fenceChecks.do(ctx, c.checker.Self, func(ctx context.Context) api.FenceCheck {
 		check := c.checker.FenceCheck(ctx)
@@ -175,7 +175,7 @@ func (a *App) opCosts(ctx context.Context, _ rpc.Caller, in api.Costs, _ func(an
 	return a.checks.costs.do(ctx, in.Node, func(ctx context.Context) api.Cost { return api.Cost{Reason: a.costs(ctx, in.Node)} })
 }
 
-// host implements readiness.Host.
+// host implements doctor.Host.
 type host struct{ app *App }
 
 func (host) HasBridge(name string) bool {

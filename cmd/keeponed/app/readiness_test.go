@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // TestChecksAreShared: all who ask for a check while it runs get its answer. This checker has nothing to
@@ -22,9 +22,9 @@ func TestChecksAreShared(t *testing.T) {
 		var all sync.WaitGroup
 		run := func(begin func()) { all.Go(begin); synctest.Wait() }
 		run(func() {
-			_, _ = c.findings.do(t.Context(), "", func(context.Context) readiness.Findings {
+			_, _ = c.findings.do(t.Context(), "", func(context.Context) doctor.Findings {
 				time.Sleep(time.Second)
-				return readiness.Findings{Version: "x"}
+				return doctor.Findings{Version: "x"}
 			})
 		})
 		run(func() {
@@ -56,7 +56,7 @@ func TestChecksAreShared(t *testing.T) {
 				answer, err := ask()
 				shared := false
 				switch answer := answer.(type) {
-				case readiness.Findings:
+				case doctor.Findings:
 					shared = answer.Version == "x"
 				case api.Doctor:
 					shared = len(answer.Checks) == 7

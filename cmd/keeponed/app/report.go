@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/status"
+	"github.com/keepone-ha/keepone/pkg/status/collect"
 )
 
 // methodReport is the method of the node protocol by which a member reports to the leader.
@@ -149,7 +149,7 @@ func (a *App) serveReport(_ context.Context, peer core.NodeName, body json.RawMe
 	if err := format1.Unmarshal(body, &r); err != nil {
 		return nil, err
 	}
-	reported := status.Reported{Own: r.Own, Probes: r.Probes}
+	reported := collect.Reported{Own: r.Own, Probes: r.Probes}
 	if !r.Wall.IsZero() { // older versions don't send it
 		ahead := time.Until(r.Wall)
 		reported.ClockAhead = &ahead

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/status"
+	"github.com/keepone-ha/keepone/pkg/status/collect"
 )
 
 // newRequests returns the server for operators' requests. The context daemon is canceled when this daemon stops.
@@ -26,7 +26,7 @@ func (a *App) newRequests(daemon context.Context) *requests.Server {
 			return facts
 		},
 		AddLocal: func(ctx context.Context, facts *api.Facts, _ core.Spec) {
-			facts.Guarded = status.Guarded(ctx, a.file.RunDir)
+			facts.Guarded = collect.Guarded(ctx, a.file.RunDir)
 		},
 		Go:   func(f func(context.Context)) { a.wait.Go(func() { f(daemon) }) },
 		Call: a.peers.Call, Views: features.Views,

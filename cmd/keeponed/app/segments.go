@@ -7,12 +7,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/container"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // CheckNetwork implements readiness.NetworkChecker.
 func (host) CheckNetwork(ctx context.Context, network core.NetworkSpec) error {
-	return readiness.CheckLocalNetwork(ctx, network)
+	return doctor.CheckLocalNetwork(ctx, network)
 }
 
 // probePortsEvery is the pause between two searches for unused probe ports.

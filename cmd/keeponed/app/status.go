@@ -9,24 +9,24 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/metrics"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
-	"github.com/keepone-ha/keepone/pkg/operate/status"
+	"github.com/keepone-ha/keepone/pkg/status/collect"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
+	"github.com/keepone-ha/keepone/pkg/status/metrics"
 )
 
 // newStatus returns the collector of what a status shows, and serves it to the other members.
-func (a *App) newStatus() *status.Collector {
+func (a *App) newStatus() *collect.Collector {
 	certificate, ca := a.id.Ends()
-	c := &status.Collector{
+	c := &collect.Collector{
 		Self: a.file.Name, Links: a.file.Links, Replica: a.replica, Observer: a.observer, Agent: services{app: a},
-		Voters: a.voters, BMCProblems: a.checks.bmcs.Problems, ClockSynced: readiness.ClockSynced, Leaving: func() bool { return release.ShuttingDown(a.file.RunDir) },
+		Voters: a.voters, BMCProblems: a.checks.bmcs.Problems, ClockSynced: doctor.ClockSynced, Leaving: func() bool { return release.ShuttingDown(a.file.RunDir) },
 		Certificate: api.Validity{Node: certificate, CA: ca}, AddOwn: append(a.offers.Own, a.addOwnFacts, a.checks.outlook.AddOwn), AddFacts: a.offers.Manager.AddFacts,
 		Booting: func() []core.ServiceName { return a.agent.Booting() },
 		AskLeader: func(ctx context.Context, leader core.NodeName, facts *api.Facts) error {
-			return a.peers.Call(ctx, leader, status.Method, struct{}{}, facts)
+			return a.peers.Call(ctx, leader, collect.Method, struct{}{}, facts)
 		},
 	}
-	a.peers.Handle(status.Method, func(ctx context.Context, _ core.NodeName, _ json.RawMessage) (any, error) { return c.Serve(ctx) })
+	a.peers.Handle(collect.Method, func(ctx context.Context, _ core.NodeName, _ json.RawMessage) (any, error) { return c.Serve(ctx) })
 	return c
 }
 
@@ -45,10 +45,10 @@ func (a *App) startMetrics(ctx context.Context) error {
 	server, err := metrics.New(metrics.Options{
 		Address: a.file.Metrics, DataDir: a.file.DataDir, Features: features.Views, Log: a.log,
 		Status: func() api.Snapshot {
-			ctx, cancel := context.WithTimeout(context.Background(), status.Limit)
+			ctx, cancel := context.WithTimeout(context.Background(), collect.Limit)
 			defer cancel()
 			facts := a.status.Best(ctx)
-			facts.Guarded = status.Guarded(ctx, a.file.RunDir)
+			facts.Guarded = collect.Guarded(ctx, a.file.RunDir)
 			return api.Snapshot{State: a.replica.State(), Facts: facts}
 		},
 	})

@@ -22,8 +22,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -187,5 +187,5 @@ func TestWebPageCertificate(t *testing.T) {
 // problem returns what doctor shows about the web page.
 func (n *webNode) problem() string {
 	checks := n.app.checks.checker.More
-	return checks[slices.IndexFunc(checks, func(c readiness.Check) bool { return c.What == "web page" })].Problem()
+	return checks[slices.IndexFunc(checks, func(c doctor.Check) bool { return c.What == "web page" })].Problem()
 }

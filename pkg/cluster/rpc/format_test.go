@@ -15,9 +15,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // TestReleasedMessages: requests and answers of commit a4b27073, with every field set, are understood
@@ -27,7 +27,7 @@ func TestReleasedMessages(t *testing.T) {
 		"cost":            exchange[api.Cost],
 		"doctor":          exchange[api.Doctor],
 		"fenced":          exchange[pacemaker.Fenced],
-		"findings":        exchange[readiness.Findings],
+		"findings":        exchange[doctor.Findings],
 		"health":          exchange[pacemaker.Health],
 		"introduction":    exchange[pki.Introduction],
 		"opennebula-done": exchange[opennebula.SetupDone],

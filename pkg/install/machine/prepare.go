@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
 	"github.com/keepone-ha/keepone/pkg/network/firewall"
 	"github.com/keepone-ha/keepone/pkg/network/hostnet"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // Prepare prints what this machine lacks for keepone, and offers to correct it. It prints nothing about checks
@@ -29,7 +29,7 @@ func (m *Machine) Prepare(ctx context.Context, node core.NodeSpec, cluster core.
 	if err := m.openFirewall(ctx, node.Links); err != nil {
 		return err
 	}
-	if synced := readiness.ClockSynced(); synced != nil && !*synced {
+	if synced := doctor.ClockSynced(); synced != nil && !*synced {
 		m.c.Notice("This node's clock is not synchronised, which Ceph's monitors need. See `timedatectl`, and install chrony if it shows no NTP service.")
 	}
 	hosts, err := os.ReadFile("/etc/hosts")

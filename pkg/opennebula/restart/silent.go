@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -16,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // The time between two requests to fence a machine doubles from the first to the last.
@@ -188,7 +188,7 @@ func (l *loss) withhold(state *core.State, verdict core.Verdict) {
 		l.NeedsConfirmation = true
 	case verdict.Waits():
 		l.Obstacle = fmt.Sprintf("%s is not fenced yet, because %s", name, verdict.Reason)
-		l.Advice = diagnosis.SkipWait(state, name)
+		l.Advice = status.SkipWait(state, name)
 	default:
 		l.Obstacle = fmt.Sprintf("%s is silent, and is not powered off, because %s", name, verdict.Reason)
 		l.Advice = ifItHangs(name)

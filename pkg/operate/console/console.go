@@ -11,11 +11,11 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // DefaultWidth is the width of a text, in columns, if no terminal reports its own.
@@ -27,7 +27,7 @@ type Console struct {
 	Out    io.Writer
 	Err    io.Writer
 	Daemon Daemon
-	Views  []diagnosis.Feature // what the features add to a status
+	Views  []status.Feature // what the features add to a status
 
 	// The options of every command.
 	NodeFile string // --node-file

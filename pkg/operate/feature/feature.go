@@ -1,7 +1,7 @@
 // Package feature is the interface through which a feature plugs into keeponed. A feature has a function
 // Register(*Daemon), which cmd/keeponed/app/features.go lists. That function takes what it needs from the Daemon,
 // and adds the feature's requests, work for holders, loops and checks. What a feature adds to a status is a
-// diagnosis.Feature, because the command line and the web page need that too.
+// status.Feature, because the command line and the web page need that too.
 package feature
 
 import (
@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net/netip"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
@@ -21,8 +20,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/power"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
@@ -70,14 +70,14 @@ type Cluster struct {
 	Local    *rpc.Local       // for methods that must not wait until State is current
 	Peers    *rpc.Node        // for methods of the node protocol
 	Power    *power.Switch
-	Views    []diagnosis.Feature // of all features
+	Views    []status.Feature // of all features
 
 	Leads        func() bool                // this node is the leader, and has everything that earlier leaders committed
 	View         func(core.State) core.View // what this node sees of the others
 	VerifyQuorum func(context.Context) error
 	Survey       func(context.Context) (api.Ceph, error) // queries Ceph's layout
 	AskCeph      func(context.Context, helper.Request) (helper.Response, error)
-	TimeBMCs     func(context.Context) []readiness.BMCTimes
+	TimeBMCs     func(context.Context) []doctor.BMCTimes
 	DecideNow    func() // wakes the leader's loop
 	ReportNow    func() // sends this node's report to the leader
 }
@@ -89,7 +89,7 @@ type Offers struct {
 	// Own adds members to what this node reports about itself. It is called every few seconds, and must not block.
 	Own []func(*api.Own)
 	// Checks are this node's additional checks for `keepone doctor`.
-	Checks []readiness.Check
+	Checks []doctor.Check
 	// Refresh lists functions that renew the feature's part of the facts for `keepone doctor`. Each needs its own timeout.
 	Refresh []func(context.Context, *api.Facts)
 	// BeforeStart lists functions that may change the plan of an activation. A failover waits for them.

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // longestMute limits the duration of a mute, so that a problem is not forgotten.
@@ -30,15 +30,15 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask api.Mute, _ func(any) e
 		return api.Answer{}, rpc.Refuse("a problem can be muted for up to 30 days: --for 12h")
 	}
 	facts := s.Facts(ctx)
-	status := diagnosis.NewStatus(api.Snapshot{State: s.AwaitState(ctx, facts.StateTime), Facts: facts}, s.Views)
-	if err := checkMute(status, ask.ID); err != nil {
+	st := status.NewStatus(api.Snapshot{State: s.AwaitState(ctx, facts.StateTime), Facts: facts}, s.Views)
+	if err := checkMute(st, ask.ID); err != nil {
 		return api.Answer{}, err
 	}
-	card, _ := status.Card(ask.ID)
+	card, _ := st.Card(ask.ID)
 	critical := card.Severity == core.SeverityCritical
 	s.removeEndedMutes(ctx)
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
-		put, err := diagnosis.MuteTable.Put(state, ask.ID, diagnosis.StoredMute{For: ask.For, By: by, Critical: critical})
+		put, err := status.MuteTable.Put(state, ask.ID, status.StoredMute{For: ask.For, By: by, Critical: critical})
 		put.EventKind, put.Reason = core.EventConfig, fmt.Sprintf("%s muted for %s by %s", ask.ID, terminal.Duration(ask.For.Seconds()), by)
 		return put, err
 	})
@@ -50,17 +50,17 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask api.Mute, _ func(any) e
 }
 
 // checkMute returns an error if the status does not show the ID, or if its card can't be muted.
-func checkMute(status diagnosis.Status, id string) error {
+func checkMute(st status.Status, id string) error {
 	var ids []string
-	for _, card := range status.Cards {
+	for _, card := range st.Cards {
 		if card.CanBeMuted() {
 			ids = append(ids, card.ID)
 		}
 	}
-	hasKind := slices.ContainsFunc(status.Cards, func(c diagnosis.Card) bool {
+	hasKind := slices.ContainsFunc(st.Cards, func(c status.Card) bool {
 		return c.Severity != core.SeverityCritical && strings.HasPrefix(c.ID, id+"/")
 	})
-	switch card, has := status.Card(id); {
+	switch card, has := st.Card(id); {
 	case has && !card.CanBeMuted():
 		return rpc.Refuse("%s is critical, and can't be muted: %s", id, card.Title)
 	case has || hasKind:
@@ -75,7 +75,7 @@ func (s *Server) unmute(ctx context.Context, id, by string) (api.Answer, error) 
 	answer := api.Answer{State: core.RequestDone}
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		var muted []string
-		for key := range diagnosis.Mutes(state, s.Cluster.Now()) {
+		for key := range status.Mutes(state, s.Cluster.Now()) {
 			muted = append(muted, key)
 		}
 		if !slices.Contains(muted, id) && len(muted) > 0 {
@@ -85,7 +85,7 @@ func (s *Server) unmute(ctx context.Context, id, by string) (api.Answer, error) 
 		if answer.Same {
 			return nil, nil
 		}
-		remove := diagnosis.MuteTable.Remove(state, id)
+		remove := status.MuteTable.Remove(state, id)
 		remove.EventKind, remove.Reason = core.EventConfig, fmt.Sprintf("%s unmuted by %s", id, by)
 		return remove, nil
 	})
@@ -99,9 +99,9 @@ func (s *Server) unmute(ctx context.Context, id, by string) (api.Answer, error) 
 // removeEndedMutes deletes expired mutes to keep the table small. A remaining row is harmless.
 func (s *Server) removeEndedMutes(ctx context.Context) {
 	state := s.Cluster.State()
-	current := diagnosis.Mutes(&state, s.Cluster.Now())
-	for id := range diagnosis.MuteTable.All(&state) {
-		if _, holds := current[id]; !holds && s.Commit(ctx, diagnosis.MuteTable.Remove(&state, id)) != nil {
+	current := status.Mutes(&state, s.Cluster.Now())
+	for id := range status.MuteTable.All(&state) {
+		if _, holds := current[id]; !holds && s.Commit(ctx, status.MuteTable.Remove(&state, id)) != nil {
 			return
 		}
 	}

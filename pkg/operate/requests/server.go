@@ -13,12 +13,12 @@ import (
 	"maps"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // FollowEvery is how often a waiting request checks State even if it has not changed.
@@ -47,8 +47,8 @@ type Server struct {
 	Keys    Keys
 	Log     *slog.Logger
 
-	Views []diagnosis.Feature // of all features
-	Port  uint16              // of the members' node protocol, for invitations
+	Views []status.Feature // of all features
+	Port  uint16           // of the members' node protocol, for invitations
 
 	// Started is when this daemon started. Current is closed once State contains everything that was committed
 	// before that. A nil channel means that State is already current.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 func TestCheckShown(t *testing.T) {
@@ -16,7 +16,7 @@ func TestCheckShown(t *testing.T) {
 	}
 	started, grant := core.Event{Kind: core.EventStarted, Service: "front"}, core.Event{Kind: core.EventGrant, Service: "front", From: "b", To: "a"}
 	move := api.Request{Kind: core.RequestSwitchover, Service: "front", Shown: api.Shown{Holder: "b", Epoch: 6}}
-	at := " at " + reporttest.StartTime.Add(time.Minute).Local().Format("15:04")
+	at := " at " + statustest.StartTime.Add(time.Minute).Local().Format("15:04")
 	for name, c := range map[string]struct {
 		events []core.Event
 		ask    api.Request
@@ -35,10 +35,10 @@ func TestCheckShown(t *testing.T) {
 			"anna started or extended maintenance mode" + at,
 		},
 	} {
-		s := reporttest.Healthy().State
+		s := statustest.Healthy().State
 		s.History = nil
 		for i, e := range c.events {
-			s.History = append(s.History, reporttest.Event(uint64(i+1), 60, e))
+			s.History = append(s.History, statustest.Event(uint64(i+1), 60, e))
 		}
 		if err := CheckShown(s, c.ask); (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(err.Error(), c.want+". Nothing was done") {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
@@ -48,7 +48,7 @@ func TestCheckShown(t *testing.T) {
 
 // TestLeaderComparesTheEpoch: the node that was asked may not know of the move yet.
 func TestLeaderComparesTheEpoch(t *testing.T) {
-	s := reporttest.Healthy().State
+	s := statustest.Healthy().State
 	s.Level = core.Level
 	for epoch, refused := range map[core.Epoch]bool{0: false, 6: true, 7: false} {
 		_, err := core.Apply(s, core.Entry{Command: core.AddRequest{RequestKind: core.RequestSwitchover, Service: "front", Epoch: epoch}})

@@ -3,8 +3,8 @@ package requests
 import (
 	"context"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // announceShutdown records that this node is shutting down, so that its silence is not reported as a loss of power.
@@ -13,6 +13,6 @@ func (s *Server) announceShutdown(ctx context.Context, _ Caller, _ struct{}, _ f
 		if !state.HasTables() {
 			return nil, nil
 		}
-		return diagnosis.ShutdownTable.Put(state, string(s.Node), struct{}{})
+		return status.ShutdownTable.Put(state, string(s.Node), struct{}{})
 	})
 }

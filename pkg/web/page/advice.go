@@ -4,15 +4,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // card is a cause with its steps in parts.
 type card struct {
-	diagnosis.Card
+	status.Card
 	Urgency urgency
 	Word    string // for Urgency
 	Parts   [][]part
@@ -33,7 +33,7 @@ type part struct {
 const manual = "https://github.com/keepone-ha/keepone/blob/main/docs/"
 
 // allCards returns the cards of the status and that about unprotected VMs, the worst first. Document and Live compute them once.
-func (v View) allCards() []diagnosis.Card {
+func (v View) allCards() []status.Card {
 	if v.cards != nil {
 		return v.cards
 	}
@@ -41,14 +41,14 @@ func (v View) allCards() []diagnosis.Card {
 	if !hasCard {
 		return v.Status.Cards
 	}
-	isAboutProtection := func(c diagnosis.Card) bool { return strings.HasPrefix(c.ID, protectionCardID) }
+	isAboutProtection := func(c status.Card) bool { return strings.HasPrefix(c.ID, protectionCardID) }
 	if at := slices.IndexFunc(v.Status.Cards, isAboutProtection); at >= 0 { // the page can add the names and the reasons
 		cards := slices.Clone(v.Status.Cards)
 		cards[at].Title, cards[at].Text = protection.Title, protection.Text
 		cards[at].Steps = protection.Steps
 		return cards
 	}
-	at := slices.IndexFunc(v.Status.Cards, func(c diagnosis.Card) bool { return c.Muted != nil || c.Severity == core.SeverityInfo })
+	at := slices.IndexFunc(v.Status.Cards, func(c status.Card) bool { return c.Muted != nil || c.Severity == core.SeverityInfo })
 	if at < 0 {
 		at = len(v.Status.Cards)
 	}
@@ -67,7 +67,7 @@ func (v View) Cards() []card {
 			if _, isOfStatus := v.Status.Card(c.ID); !isOfStatus { // there is nothing to mute
 				out.Offers = nil
 			}
-		case diagnosis.KindGuests:
+		case status.KindGuests:
 			out.VMs = Query{Show: showDown}.Link()
 		}
 		switch {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // certificateWarning is how long before its expiry a certificate is marked, as in the problems.
@@ -14,8 +14,8 @@ const certificateWarning = 90 * 24 * time.Hour
 
 // Certificates returns the node certificates that expire first.
 func (v View) Certificates() []field {
-	nodes := slices.DeleteFunc(slices.Clone(v.Status.Nodes), func(n diagnosis.Node) bool { return n.CertificateEnds == "" })
-	slices.SortStableFunc(nodes, func(a, b diagnosis.Node) int { return cmp.Compare(a.CertificateEnds, b.CertificateEnds) })
+	nodes := slices.DeleteFunc(slices.Clone(v.Status.Nodes), func(n status.Node) bool { return n.CertificateEnds == "" })
+	slices.SortStableFunc(nodes, func(a, b status.Node) int { return cmp.Compare(a.CertificateEnds, b.CertificateEnds) })
 	const most = 3
 	var list []field
 	for _, n := range nodes[:min(len(nodes), most)] {

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/net/html"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -233,7 +233,7 @@ func TestSizeOfThePageDoesNotGrowWithTheVMs(t *testing.T) {
 func TestOnlyTheWorstOfManyHostsAreUnfolded(t *testing.T) {
 	v := largeCloud(t).view(t, Query{Host: "kvm50"})
 	for i := range v.Status.Hosts {
-		v.Status.Hosts[i].State = diagnosis.HostSilent
+		v.Status.Hosts[i].State = status.HostSilent
 	}
 	v.Status.Hosts[98].Fenced = true
 	machines := v.Machines()

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 )
 
 // forecast is what the loss of one machine would mean. It combines `keepone what-if` and `keepone vm list`.
@@ -34,8 +34,8 @@ type outcome struct {
 
 // Selected returns the forecast for the machine that the visitor has selected, or nil.
 func (v View) Selected() *forecast {
-	isNode := slices.ContainsFunc(v.Status.Nodes, func(n diagnosis.Node) bool { return n.Name == v.Query.Host })
-	isHost := slices.ContainsFunc(v.Status.Hosts, func(h diagnosis.Host) bool { return h.Name == v.Query.Host })
+	isNode := slices.ContainsFunc(v.Status.Nodes, func(n status.Node) bool { return n.Name == v.Query.Host })
+	isHost := slices.ContainsFunc(v.Status.Hosts, func(h status.Host) bool { return h.Name == v.Query.Host })
 	if _, isInOpenNebula := v.index().hosts[v.Query.Host]; !isNode && !isHost && !isInOpenNebula {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (v View) Selected() *forecast {
 
 func (v View) forecast(machine string) forecast {
 	f := forecast{Name: machine}
-	if at := slices.IndexFunc(v.Status.Nodes, func(n diagnosis.Node) bool { return n.Name == machine }); at >= 0 {
+	if at := slices.IndexFunc(v.Status.Nodes, func(n status.Node) bool { return n.Name == machine }); at >= 0 {
 		v.addServices(&f, v.Status.Nodes[at])
 	}
 	index := v.index()
@@ -72,7 +72,7 @@ func (v View) forecast(machine string) forecast {
 	return f
 }
 
-func (v View) addServices(f *forecast, n diagnosis.Node) {
+func (v View) addServices(f *forecast, n status.Node) {
 	at := slices.IndexFunc(v.WhatIf, func(w report.WhatIf) bool { return w.Lose == n.Name })
 	switch {
 	case !n.Heard:

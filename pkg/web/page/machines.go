@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // tile is a node or a standalone host.
@@ -54,11 +54,11 @@ func (v View) Machines() *tiles {
 	var hosts []tile
 	for _, h := range v.Status.Hosts {
 		isListed[h.Name] = true
-		hosts = append(hosts, v.tile(v.hostRow(h), nil, h.State == diagnosis.HostOnline || h.State == diagnosis.HostNotWatched))
+		hosts = append(hosts, v.tile(v.hostRow(h), nil, h.State == status.HostOnline || h.State == status.HostNotWatched))
 	}
 	for _, name := range slices.SortedFunc(maps.Keys(v.index().hosts), terminal.CompareNames) {
 		if !isListed[name] {
-			r := row{Key: "host " + name, Urgency: urgencyNone, Plain: true, State: diagnosis.HostNotWatched, Name: name}
+			r := row{Key: "host " + name, Urgency: urgencyNone, Plain: true, State: status.HostNotWatched, Name: name}
 			r.Fields = []field{{"Guard", "none: this host of OpenNebula is not in the cluster document", false}}
 			hosts = append(hosts, v.tile(r, nil, true))
 		}
@@ -184,7 +184,7 @@ func (d CephDaemons) text() string {
 	return strings.Join(parts, ", ")
 }
 
-func (v View) nodeRoles(n diagnosis.Node) []label {
+func (v View) nodeRoles(n status.Node) []label {
 	var roles []label
 	for _, s := range v.Status.Services {
 		if s.Holder == n.Name {
@@ -205,7 +205,7 @@ func (v View) nodeRoles(n diagnosis.Node) []label {
 }
 
 // plannedWorkOn returns why planned work keeps a node out of use, or "".
-func (v View) plannedWorkOn(n diagnosis.Node) string {
+func (v View) plannedWorkOn(n status.Node) string {
 	if power := planned.PowerOf.Of(v.Status.Extra); power != nil && slices.Contains(power.Asleep, n.Name) {
 		return "saves the battery"
 	}
@@ -215,7 +215,7 @@ func (v View) plannedWorkOn(n diagnosis.Node) string {
 		return "its turn in the roll"
 	}
 	isAbsent := !n.Heard || n.State != string(core.NodeOnline)
-	if isAbsent && slices.ContainsFunc(v.Status.Cards, func(c diagnosis.Card) bool { return c.StopsCluster }) {
+	if isAbsent && slices.ContainsFunc(v.Status.Cards, func(c status.Card) bool { return c.StopsCluster }) {
 		return "shut down with the cluster"
 	}
 	return ""

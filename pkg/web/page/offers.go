@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -50,7 +50,7 @@ func (v View) commandOffers(command string) []offer {
 	})
 }
 
-func (v View) muteOffers(c diagnosis.Card) []offer {
+func (v View) muteOffers(c status.Card) []offer {
 	switch {
 	case !v.mayAct() || !c.CanBeMuted() || c.Wait:
 		return nil
@@ -73,12 +73,12 @@ func (v View) isShuttingDown() bool {
 }
 
 // ServiceOffers returns the actions for a service that make sense now.
-func (v View) ServiceOffers(s diagnosis.Service) []offer {
+func (v View) ServiceOffers(s status.Service) []offer {
 	if !v.mayAct() {
 		return nil
 	}
 	var list []offer
-	movable := s.State == diagnosis.StateRunning && len(s.Next) > 0 && v.Status.Maintenance == nil
+	movable := s.State == status.StateRunning && len(s.Next) > 0 && v.Status.Maintenance == nil
 	if movable {
 		list = append(list, offer{Switchover, s.Name, "", "Move to another node", s.Name})
 	}
@@ -96,11 +96,11 @@ func (v View) ServiceOffers(s diagnosis.Service) []offer {
 // calm reports whether nothing is in progress and every node works. Otherwise a drill is refused.
 func (v View) calm() bool {
 	return len(v.Status.Requests) == 0 && !slices.ContainsFunc(v.Status.Services, isDown) &&
-		!slices.ContainsFunc(v.Status.Nodes, func(n diagnosis.Node) bool { return n.State != string(core.NodeOnline) || !n.Heard || !n.Daemon })
+		!slices.ContainsFunc(v.Status.Nodes, func(n status.Node) bool { return n.State != string(core.NodeOnline) || !n.Heard || !n.Daemon })
 }
 
 // NodeOffers returns the actions for a node that make sense now.
-func (v View) NodeOffers(n diagnosis.Node) []offer {
+func (v View) NodeOffers(n status.Node) []offer {
 	isLost := n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
 	if v.mayAct() && isLost && !n.Heard && n.CanPowerOn && v.plannedWorkOn(n) == "" {
 		return append(powerOnOffers(n.Name), v.drainOffers(n)...)
@@ -109,8 +109,8 @@ func (v View) NodeOffers(n diagnosis.Node) []offer {
 }
 
 // hostOffers returns the actions for a standalone host that make sense now.
-func (v View) hostOffers(h diagnosis.Host) []offer {
-	mayBeOff := h.State != diagnosis.HostOnline && h.State != diagnosis.HostNotWatched
+func (v View) hostOffers(h status.Host) []offer {
+	mayBeOff := h.State != status.HostOnline && h.State != status.HostNotWatched
 	if !v.mayAct() || !mayBeOff || !h.CanPowerOn {
 		return nil
 	}
@@ -121,7 +121,7 @@ func powerOnOffers(machine string) []offer {
 	return []offer{{Kind: PowerOn, Node: machine, Text: "Power on " + machine, About: machine}}
 }
 
-func (v View) drainOffers(n diagnosis.Node) []offer {
+func (v View) drainOffers(n status.Node) []offer {
 	isInPlannedWork := v.Roll != nil || v.plannedWorkOn(n) != ""
 	switch {
 	case !v.mayAct() || n.Witness || isInPlannedWork:

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -46,7 +46,7 @@ func (v View) servicesGlance() glance {
 	g := glance{Name: "Services", Section: "services", Value: label{Urgency: urgencyNone}}
 	running := 0
 	for _, s := range services {
-		if s.State == diagnosis.StateRunning && v.certain(s) {
+		if s.State == status.StateRunning && v.certain(s) {
 			running++
 		} else {
 			g.Value.Urgency = urgencySoon
@@ -57,11 +57,11 @@ func (v View) servicesGlance() glance {
 }
 
 // openNebulaLink returns the link to OpenNebula's own web interface, if the service is a front-end.
-func (v View) openNebulaLink(s diagnosis.Service) link {
+func (v View) openNebulaLink(s status.Service) link {
 	const text, fireEdgePort = "Open OpenNebula", "2616"
 	frontEnds := 0
 	for _, isFrontEnd := range v.FrontEnds {
-		frontEnds += int(diagnosis.Number(isFrontEnd))
+		frontEnds += int(status.Number(isFrontEnd))
 	}
 	switch {
 	case !v.FrontEnds[s.Name]:

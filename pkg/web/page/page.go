@@ -10,10 +10,10 @@ import (
 	"html/template"
 	"io"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -89,7 +89,7 @@ func LoginWithNotice(w io.Writer, problem string, notice *planned.StartNotice) e
 	}{Title: "Log in to keepone", Problem: problem}
 	if notice != nil {
 		data.Title = notice.Title + " - keepone"
-		data.Start = &card{Card: diagnosis.Card{Title: notice.Title, Text: notice.Text}}
+		data.Start = &card{Card: status.Card{Title: notice.Title, Text: notice.Text}}
 		for _, step := range notice.Steps {
 			data.Start.Parts = append(data.Start.Parts, View{}.parts(step))
 		}

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -59,18 +59,18 @@ func foldRows(list []row, what string) *rows {
 }
 
 // hostRow returns the state of a standalone host.
-func (v View) hostRow(h diagnosis.Host) row {
+func (v View) hostRow(h status.Host) row {
 	r := row{Key: "host " + h.Name, Urgency: urgencyNone, State: h.State, Name: h.Name, Offers: v.hostOffers(h)}
 	r.Fields = []field{{"In OpenNebula", h.HostName, false}, {"BMC", h.BMC, h.BMC != "ready" && h.BMC != "not tried"}}
 	switch {
 	case h.Fenced:
 		r.Urgency, r.State = urgencyNow, "off"
 		r.Text = "for " + v.ago(h.Since)
-	case h.State == diagnosis.HostOff, h.State == diagnosis.HostSilent:
+	case h.State == status.HostOff, h.State == status.HostSilent:
 		r.Urgency = urgencySoon
 	case v.Status.HasProblem("host " + h.Name):
 		r.Urgency, r.State = urgencySoon, "problem"
-	case h.State == diagnosis.HostNotWatched:
+	case h.State == status.HostNotWatched:
 		r.Plain = true
 		r.Fields = append(r.Fields, field{"Guard", "none, so keepone does not restart its VMs", false})
 	}
@@ -86,7 +86,7 @@ func (v View) Services() *rows {
 	return foldRows(list, "%d services are running")
 }
 
-func (v View) serviceRow(s diagnosis.Service) row {
+func (v View) serviceRow(s status.Service) row {
 	r := row{
 		Key: "service " + s.Name, Urgency: serviceUrgency(s.State), State: s.State, Name: s.Name, Open: len(v.Status.Services) == 1,
 		Fields: v.serviceFields(s), Link: v.openNebulaLink(s),
@@ -109,29 +109,29 @@ func (v View) serviceRow(s diagnosis.Service) row {
 
 func serviceUrgency(state string) urgency {
 	switch state {
-	case diagnosis.StateRunning:
+	case status.StateRunning:
 		return urgencyNone
-	case diagnosis.StateStarting, diagnosis.StatePromoted, diagnosis.StateStopping, diagnosis.StateWaiting, diagnosis.StateStopped:
+	case status.StateStarting, status.StatePromoted, status.StateStopping, status.StateWaiting, status.StateStopped:
 		return urgencySoon
 	}
 	return urgencyNow
 }
 
-func (v View) serviceFields(s diagnosis.Service) []field {
+func (v View) serviceFields(s status.Service) []field {
 	var list []field
 	add := func(name, text string, bad bool) {
 		if text != "" {
 			list = append(list, field{name, text, bad})
 		}
 	}
-	if s.State != diagnosis.StateFencing { // the details of its card show that
+	if s.State != status.StateFencing { // the details of its card show that
 		add("Reason", s.Reason, isDown(s))
 	}
 	add("Address", strings.Join(s.Addresses, ", "), false)
 	switch {
 	case len(s.Next) > 0:
 		add("Could move to", strings.Join(s.Next[:min(len(s.Next), 5)], ", "), false)
-	case v.Status.Seen.FromLeader && s.State != diagnosis.StateStopped:
+	case v.Status.Seen.FromLeader && s.State != status.StateStopped:
 		add("Could move to", "no other node", true)
 	}
 	if space := volume.SpaceOf.Of(s.Extra); space != nil {
@@ -139,7 +139,7 @@ func (v View) serviceFields(s diagnosis.Service) []field {
 		add("Volume", fmt.Sprintf("%s, %.0f%% used", terminal.FormatSize(space.Size), math.Floor(100*usage)), usage >= volume.UsageWarning)
 	}
 	if c := s.Cache; c != nil {
-		if c.State == diagnosis.CacheWorking {
+		if c.State == status.CacheWorking {
 			add("Cache", fmt.Sprintf("serves %.0f%% of the reads, %s of %s used", 100*c.HitRate, terminal.FormatSize(c.Used), terminal.FormatSize(c.Size)), false)
 		} else {
 			add("Cache", c.State+": "+c.Reason, true)
@@ -152,7 +152,7 @@ func (v View) serviceFields(s diagnosis.Service) []field {
 }
 
 // nodeRow returns the state of a node.
-func (v View) nodeRow(n diagnosis.Node) row {
+func (v View) nodeRow(n status.Node) row {
 	r := row{Key: "node " + n.Name, State: n.State, Name: n.Name, Urgency: nodeUrgency(n.State), Fields: v.nodeFields(n), Offers: v.NodeOffers(n)}
 	if n.State == string(core.NodeFenced) {
 		r.State = "off"
@@ -201,7 +201,7 @@ func nodeUrgency(state string) urgency {
 	return urgencySoon
 }
 
-func (v View) nodeFields(n diagnosis.Node) []field {
+func (v View) nodeFields(n status.Node) []field {
 	var list []field
 	add := func(name, text string, bad bool) { list = append(list, field{name, text, bad}) }
 	if n.Reason != "" && n.State != string(core.NodeOnline) {

@@ -10,9 +10,9 @@ import (
 	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/status/report"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/whatif"
@@ -234,7 +234,7 @@ func large() api.Snapshot {
 	lose(&s, "n4", 20*time.Second)
 	addHosts(&s, 100)
 	s.Facts.BMC["kvm17"] = "n1 says: login refused: check the BMC's user and password"
-	reporttest.RefuseLogin(&s, "n1", "kvm17")
+	statustest.RefuseLogin(&s, "n1", "kvm17")
 	return s
 }
 

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // urgency says how soon an operator has to act. It is also a class of the style sheet.
@@ -49,7 +49,7 @@ func (v View) Statement() statement {
 
 // headline returns what matters most now.
 func (v View) headline() string {
-	var pressing []diagnosis.Card
+	var pressing []status.Card
 	for _, c := range v.Status.Cards {
 		if c.StopsCluster { // everything else follows from that
 			return c.Title
@@ -58,10 +58,10 @@ func (v View) headline() string {
 			pressing = append(pressing, c)
 		}
 	}
-	isInDoubt := func(s diagnosis.Service) bool { return !v.certain(s) || s.State != diagnosis.StateRunning }
+	isInDoubt := func(s status.Service) bool { return !v.certain(s) || s.State != status.StateRunning }
 	down, names, mayRun := v.vmsDown()
 	switch {
-	case slices.ContainsFunc(v.Status.Services, func(s diagnosis.Service) bool { return isDown(s) || !v.certain(s) }):
+	case slices.ContainsFunc(v.Status.Services, func(s status.Service) bool { return isDown(s) || !v.certain(s) }):
 	case down > 0:
 		return opennebula.DownText(down, names, mayRun)
 	case len(pressing) > 0:
@@ -144,7 +144,7 @@ func (v View) servicesText() string {
 	}
 	running := 0
 	for _, s := range services {
-		if s.State == diagnosis.StateRunning {
+		if s.State == status.StateRunning {
 			running++
 		}
 	}
@@ -155,15 +155,15 @@ func (v View) servicesText() string {
 }
 
 // serviceText returns a sentence about whether a service runs, and where. The cards explain why.
-func (v View) serviceText(s diagnosis.Service) string {
+func (v View) serviceText(s status.Service) string {
 	switch {
 	case !v.certain(s):
 		return s.Subject + " may be down"
-	case s.State == diagnosis.StateRunning:
+	case s.State == status.StateRunning:
 		return s.Subject + " runs on " + s.Holder
-	case s.State == diagnosis.StateStarting, s.State == diagnosis.StateStopping:
+	case s.State == status.StateStarting, s.State == status.StateStopping:
 		return s.Subject + " is " + s.State + " on " + s.Holder
-	case s.State == diagnosis.StateStopped:
+	case s.State == status.StateStopped:
 		return s.Subject + " is stopped"
 	case !v.Status.Seen.FromLeader: // another node may have taken over
 		return s.Subject + " is down on " + s.Holder
@@ -173,17 +173,17 @@ func (v View) serviceText(s diagnosis.Service) string {
 
 // certain reports whether the state of a service is known. A node without a leader knows only what it has stopped
 // itself, and whatever still runs there is about to stop.
-func (v View) certain(s diagnosis.Service) bool {
+func (v View) certain(s status.Service) bool {
 	if !v.Status.Seen.FromLeader {
 		return s.Holder == v.Status.Seen.By && (isDown(s) || v.Status.Maintenance != nil)
 	}
-	holder := slices.IndexFunc(v.Status.Nodes, func(n diagnosis.Node) bool { return n.Name == s.Holder })
-	return s.State != diagnosis.StateRunning || holder < 0 || v.Status.Nodes[holder].Heard
+	holder := slices.IndexFunc(v.Status.Nodes, func(n status.Node) bool { return n.Name == s.Holder })
+	return s.State != status.StateRunning || holder < 0 || v.Status.Nodes[holder].Heard
 }
 
 // toDo returns whether an operator has to act, as an urgency and a sentence.
 func (v View) toDo() (urgency, string) {
-	var shown []diagnosis.Card
+	var shown []status.Card
 	count := map[core.Severity]int{}
 	cards := v.allCards()
 	for _, c := range cards {
@@ -192,11 +192,11 @@ func (v View) toDo() (urgency, string) {
 			count[c.Severity]++
 		}
 	}
-	waits := slices.IndexFunc(shown, func(c diagnosis.Card) bool { return c.Wait && c.Severity != core.SeverityInfo })
+	waits := slices.IndexFunc(shown, func(c status.Card) bool { return c.Wait && c.Severity != core.SeverityInfo })
 	switch {
 	case count[core.SeverityCritical] > 0 && !shown[0].Wait:
 		return urgencyNow, "You have to act."
-	case slices.ContainsFunc(shown, func(c diagnosis.Card) bool { return c.StopsCluster && c.Severity == core.SeverityInfo }):
+	case slices.ContainsFunc(shown, func(c status.Card) bool { return c.StopsCluster && c.Severity == core.SeverityInfo }):
 		return urgencyWait, "This is planned work. You don't have to do anything."
 	case waits >= 0 && shown[waits].StopsCluster:
 		return urgencyWait, "Wait: keepone is working on it."
@@ -206,7 +206,7 @@ func (v View) toDo() (urgency, string) {
 		return urgencyWait, "Wait a minute: the nodes elect a leader. Or open the page of another node."
 	case count[core.SeverityCritical] > 0 || slices.ContainsFunc(v.Status.Services, isDown):
 		return urgencyWait, "Wait: keepone is working on it."
-	case slices.ContainsFunc(v.Status.Services, func(s diagnosis.Service) bool { return !v.certain(s) }):
+	case slices.ContainsFunc(v.Status.Services, func(s status.Service) bool { return !v.certain(s) }):
 		return urgencyWait, "Checking whether a node has failed. Wait."
 	case len(shown) > 0 && shown[0].Pressing && shown[0].ID == planned.KindRoll:
 		return urgencySoon, "The roll waits for you."
@@ -218,7 +218,7 @@ func (v View) toDo() (urgency, string) {
 		return urgencySoon, "Nothing is urgent. " + phrase.CountWith(count[core.SeverityWarning], "problem needs", "problems need") + " attention soon."
 	case v.Roll != nil:
 		return urgencyWait, "This is planned work. You don't have to do anything."
-	case len(cards) == 0 && v.Status.Tolerance.Answer == diagnosis.ToleranceNo:
+	case len(cards) == 0 && v.Status.Tolerance.Answer == status.ToleranceNo:
 		return urgencySoon, terminal.Sentence(v.Status.Tolerance.Text())
 	case len(shown) == 0 && v.cephConcern() != "":
 		return urgencySoon, "keepone has found no problem, but " + v.cephConcern() + "."
@@ -243,8 +243,8 @@ func (v View) cephConcern() string {
 	return ""
 }
 
-func isDown(s diagnosis.Service) bool {
-	return s.State != diagnosis.StateRunning && s.State != diagnosis.StateStopped
+func isDown(s status.Service) bool {
+	return s.State != status.StateRunning && s.State != status.StateStopped
 }
 
 // silence returns the time since the last heartbeat of a node that sends none.

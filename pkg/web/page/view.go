@@ -3,13 +3,13 @@ package page
 import (
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
@@ -18,7 +18,7 @@ import (
 // View is what the page shows.
 type View struct {
 	Node    string // the node that serves the page
-	Status  diagnosis.Status
+	Status  status.Status
 	History report.History  // oldest first
 	WhatIf  []report.WhatIf // one for each node, if a leader responds
 	// Drills contains the services for which a failover drill would not be refused.
@@ -42,8 +42,8 @@ type View struct {
 	Volumes     []Volume
 	Query       Query
 
-	vms   *vmIndex         // see index
-	cards []diagnosis.Card // see allCards
+	vms   *vmIndex      // see index
+	cards []status.Card // see allCards
 }
 
 // Cloud is what is known about the VMs of all front-ends.
@@ -100,11 +100,11 @@ type PowerSpec struct {
 }
 
 // NewView returns the parts of a view that follow from keeponed's snapshot.
-func NewView(node core.NodeName, snapshot api.Snapshot, features []diagnosis.Feature) View {
+func NewView(node core.NodeName, snapshot api.Snapshot, features []status.Feature) View {
 	state := &snapshot.State
 	v := View{
 		Node:      string(node),
-		Status:    diagnosis.NewStatus(snapshot, features),
+		Status:    status.NewStatus(snapshot, features),
 		History:   report.NewHistory(state.History, "", 0),
 		Pages:     web.Pages(state),
 		FrontEnds: map[string]bool{},

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // vmIndex combines the readings of OpenNebula with the status, which is newer and knows which VMs are down.
@@ -144,8 +144,8 @@ func (index *vmIndex) add(reading Reading, v View) {
 
 // isOff reports whether a machine is proven off.
 func (v View) isOff(machine string) bool {
-	isFencedNode := func(n diagnosis.Node) bool { return n.Name == machine && n.State == string(core.NodeFenced) }
-	isFencedHost := func(h diagnosis.Host) bool { return h.Name == machine && h.Fenced }
+	isFencedNode := func(n status.Node) bool { return n.Name == machine && n.State == string(core.NodeFenced) }
+	isFencedHost := func(h status.Host) bool { return h.Name == machine && h.Fenced }
 	return slices.ContainsFunc(v.Status.Nodes, isFencedNode) || slices.ContainsFunc(v.Status.Hosts, isFencedHost)
 }
 

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // vmsPerPage keeps the sections below the table within reach, and the updates small.
@@ -203,7 +203,7 @@ func (m *vm) targetLabel(target string) label {
 
 // protectionCard returns a card about the VMs that lack protection. The status only counts them. It returns false if
 // there are none, or if another card explains them.
-func (v View) protectionCard() (diagnosis.Card, bool) {
+func (v View) protectionCard() (status.Card, bool) {
 	const maxGroups = 3
 	index := v.index()
 	lacking := make([]opennebula.VMProtection, 0, index.counts.Unprotected)
@@ -216,9 +216,9 @@ func (v View) protectionCard() (diagnosis.Card, bool) {
 	}
 	isExplained := v.Status.Maintenance != nil || slices.ContainsFunc(v.Status.Cards, explainsProtection)
 	if !index.isCurrent || len(lacking) == 0 || isExplained {
-		return diagnosis.Card{}, false
+		return status.Card{}, false
 	}
-	c := diagnosis.Card{ID: protectionCardID, Severity: core.SeverityInfo, Title: phrase.CountWith(len(lacking), "VM is", "VMs are") + " not fully protected"}
+	c := status.Card{ID: protectionCardID, Severity: core.SeverityInfo, Title: phrase.CountWith(len(lacking), "VM is", "VMs are") + " not fully protected"}
 	if index.counts.Unprotected == len(lacking) {
 		c.Title = phrase.CountWith(len(lacking), "VM is", "VMs are") + " not protected"
 	}
@@ -262,9 +262,9 @@ func namesOrCount(group opennebula.ReasonGroup) string {
 const protectionCardID = opennebula.KindUnprotected
 
 // explainsProtection reports whether a card is about something that reduces the protection of VMs while it lasts.
-func explainsProtection(c diagnosis.Card) bool {
+func explainsProtection(c status.Card) bool {
 	kind, _, _ := strings.Cut(c.ID, "/")
-	return slices.Contains([]string{diagnosis.KindLost, diagnosis.KindGuests, diagnosis.KindDrained, diagnosis.KindPower, diagnosis.KindQuorum, planned.KindRoll}, kind)
+	return slices.Contains([]string{status.KindLost, status.KindGuests, status.KindDrained, status.KindPower, status.KindQuorum, planned.KindRoll}, kind)
 }
 
 // firstNames returns a list such as "db, mail, web and 4 more".

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
@@ -53,7 +53,7 @@ func (v View) Copies() []copies {
 	return list
 }
 
-func newestBackupField(s diagnosis.Service) field {
+func newestBackupField(s status.Service) field {
 	b := volume.BackupOf.Of(s.Extra)
 	if b == nil {
 		return field{Name: "Newest backup", Text: "none, and no schedule"}

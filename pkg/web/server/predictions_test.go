@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 func TestOutdatedPredictionsAreNotShownWhileNewOnesAreComputed(t *testing.T) {
@@ -24,7 +24,7 @@ func TestOutdatedPredictionsAreNotShownWhileNewOnesAreComputed(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWatcher(t.Context(), Options{Node: "b", Log: slog.New(slog.DiscardHandler)})
-			snapshot := reporttest.Healthy()
+			snapshot := statustest.Healthy()
 			snapshot.Facts.View.Settled = true
 			if got := w.currentPredictions(t.Context(), snapshot); len(got.losses) == 0 {
 				t.Fatalf("%s: no predictions at first", name)
@@ -45,7 +45,7 @@ func TestPageDoesNotWaitForSlowPredictions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWatcher(t.Context(), Options{Node: "b", Log: slog.New(slog.DiscardHandler)})
 		w.predictions.value.isSlow = true
-		snapshot := reporttest.Healthy()
+		snapshot := statustest.Healthy()
 		snapshot.Facts.View.Settled = true
 		began := time.Now()
 		got := w.currentPredictions(t.Context(), snapshot)

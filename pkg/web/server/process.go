@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/web/launch"
 )
@@ -31,7 +31,7 @@ var ErrAlone = errors.New("keeponed starts this program if node.toml has `listen
 type Process struct {
 	Setup    io.Reader // lines of launch.Setup, until keeponed exits
 	Listener *os.File
-	Views    []diagnosis.Feature // of all features
+	Views    []status.Feature // of all features
 	Log      *slog.Logger
 }
 

@@ -15,9 +15,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
 
@@ -44,7 +44,7 @@ const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; 
 type Options struct {
 	Node   core.NodeName
 	Daemon Daemon
-	Views  []diagnosis.Feature // of all features
+	Views  []status.Feature // of all features
 	Log    *slog.Logger
 	// Certificate returns the newest certificate.
 	Certificate func() *tls.Certificate

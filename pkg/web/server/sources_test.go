@@ -11,7 +11,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
 
@@ -130,7 +130,7 @@ func TestFetchesOfALargeCloudStartAfterTheFirstPage(t *testing.T) {
 			s := newSources(t.Context(), &daemon)
 			s.cloud.value.Readings = []page.Reading{{Report: opennebula.ProtectionReport{VMs: make([]opennebula.VMProtection, c.vms)}}}
 			s.awaited = began.Add(-c.lastPoll)
-			s.refresh("token", reporttest.Healthy())
+			s.refresh("token", statustest.Healthy())
 			s.awaitOutdated(t.Context())
 			if waited := time.Since(began); waited > 0 {
 				t.Errorf("%s: the page has waited %s", name, waited)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -67,19 +67,19 @@ func loseHolderDuringBackfill(ctx context.Context, c *harness.Cluster) error {
 	if err := errors.Join(harness.Await(ctx, repairLimit, "a backfill", isBackfilling), harness.Pass(ctx, outlookAge), isBackfilling()); err != nil {
 		return err
 	}
-	var status struct{ Tolerance diagnosis.Tolerance }
+	var st struct{ Tolerance status.Tolerance }
 	out, _ := c.AnyUp().Exec(ctx, c.Program(), "status", "-o", "json") // with a problem the exit code is 1
-	if err := json.Unmarshal([]byte(out), &status); err != nil {
+	if err := json.Unmarshal([]byte(out), &st); err != nil {
 		return err
 	}
-	hasWarned := status.Tolerance.Answer != diagnosis.ToleranceYes && strings.Contains(fmt.Sprint(status.Tolerance), "Ceph")
+	hasWarned := st.Tolerance.Answer != status.ToleranceYes && strings.Contains(fmt.Sprint(st.Tolerance), "Ceph")
 	t, err := c.FailOver(ctx, slowFailover, harness.PowerCut)
 	if t.From == nil || t.From.IsUp() || errors.Is(err, lab.ErrBroken) {
 		return err
 	}
-	c.Logf("the verdict was %+v; the failover of %s: %.1f s, %v", status.Tolerance, t.From.Name, t.Event.Phases["total"], err)
+	c.Logf("the verdict was %+v; the failover of %s: %.1f s, %v", st.Tolerance, t.From.Name, t.Event.Phases["total"], err)
 	if err != nil && !hasWarned {
-		return fmt.Errorf("the status has not warned of Ceph (%+v): %w", status.Tolerance, err)
+		return fmt.Errorf("the status has not warned of Ceph (%+v): %w", st.Tolerance, err)
 	}
 	return errors.Join(t.From.PowerOn(ctx), c.AwaitRunning(ctx, repairLimit), c.AwaitCandidates(ctx, repairLimit))
 }

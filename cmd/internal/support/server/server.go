@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // Register lets root on any node read the parts of all nodes. That needs neither a leader nor the newest State.
@@ -38,7 +38,7 @@ func Register(d *feature.Daemon) {
 	}))
 }
 
-func bmcTimesText(all []readiness.BMCTimes) string {
+func bmcTimesText(all []doctor.BMCTimes) string {
 	var text strings.Builder
 	text.WriteString("Duration of the checks of each BMC from this node. A check reads the power state and the identity.\n")
 	for _, bmc := range all {

@@ -1,4 +1,4 @@
-// Package alerts adds an event to the history when the finding of a diagnosis.Alert has lasted, and when it is over.
+// Package alerts adds an event to the history when the finding of a status.Alert has lasted, and when it is over.
 package alerts
 
 import (
@@ -11,11 +11,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const (
@@ -43,7 +43,7 @@ type Recorder struct {
 	Cluster  table.Cluster
 	Leads    func() bool
 	Facts    func(context.Context) api.Facts
-	Features []diagnosis.Feature
+	Features []status.Feature
 	Log      *slog.Logger
 
 	since map[changeKey]core.Time
@@ -96,7 +96,7 @@ func (r *Recorder) due(snapshot api.Snapshot) ([]core.SetRow, error) {
 		return nil, nil
 	}
 	var commands []core.SetRow
-	status := diagnosis.NewStatus(snapshot, r.Features)
+	status := status.NewStatus(snapshot, r.Features)
 	for _, alert := range status.Alerts() {
 		for _, c := range changesOf(alert, snapshot, status) {
 			r.since[c.changeKey] = cmp.Or(before[c.changeKey], now)
@@ -120,17 +120,17 @@ func (r *Recorder) due(snapshot api.Snapshot) ([]core.SetRow, error) {
 }
 
 // changesOf returns the findings of an alert that are new or more severe, and those that are over.
-func changesOf(alert diagnosis.Alert, snapshot api.Snapshot, status diagnosis.Status) []change {
+func changesOf(alert status.Alert, snapshot api.Snapshot, st status.Status) []change {
 	if alert.After == 0 {
 		return nil
 	}
-	var found diagnosis.Problems
-	isComplete := alert.Check(snapshot, status, &found)
+	var found status.Problems
+	isComplete := alert.Check(snapshot, st, &found)
 	rows := raised.All(&snapshot.State)
 	isPresent := map[string]bool{}
 	var changes []change
 	for _, p := range slices.Concat(found[:]...) { // the most severe first
-		card := diagnosis.CardID(alert.Kind, p.Finding().Subject.Name)
+		card := status.CardID(alert.Kind, p.Finding().Subject.Name)
 		row := rows[card].Value
 		if !isPresent[card] && !row.Severity.AtLeast(p.Severity) {
 			changes = append(changes, beginning(alert, card, row, p))
@@ -147,7 +147,7 @@ func changesOf(alert diagnosis.Alert, snapshot api.Snapshot, status diagnosis.St
 	return changes
 }
 
-func beginning(alert diagnosis.Alert, card string, last stored, p diagnosis.Problem) change {
+func beginning(alert status.Alert, card string, last stored, p status.Problem) change {
 	c := change{
 		changeKey: changeKey{card: card}, after: alert.After,
 		row:   stored{Kind: alert.Kind, Severity: p.Severity, Count: last.Count + 1},
@@ -156,7 +156,7 @@ func beginning(alert diagnosis.Alert, card string, last stored, p diagnosis.Prob
 	if last.Severity == "" {
 		c.after <<= min(last.Count, maxDoublings)
 	}
-	if subject := p.Finding().Subject; subject.Kind == diagnosis.SubjectService {
+	if subject := p.Finding().Subject; subject.Kind == status.SubjectService {
 		c.row.Service = core.ServiceName(subject.Name)
 	} else {
 		c.row.Machine = core.NodeName(subject.Name)
@@ -164,7 +164,7 @@ func beginning(alert diagnosis.Alert, card string, last stored, p diagnosis.Prob
 	return c
 }
 
-func end(alert diagnosis.Alert, card string, row stored) change {
+func end(alert status.Alert, card string, row stored) change {
 	e := core.Event{Kind: core.EventAlertOver, Reason: fmt.Sprintf("the problem %q is over", alert.Title), Facts: alert.Over(row.Severity)}
 	row.Severity = ""
 	return change{changeKey: changeKey{card: card, isEnd: true}, after: alert.After, row: row, event: e}

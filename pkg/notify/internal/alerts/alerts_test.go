@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // site is a cluster with one declared alert, about the fan of node a.
@@ -20,23 +20,23 @@ type site struct {
 	recorder Recorder
 	received uint64
 
-	rank     diagnosis.Rank
+	rank     status.Rank
 	isBroken bool
 	isSilent bool
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{t: t, snapshot: reporttest.Healthy(), rank: diagnosis.RankAtRisk, received: 1}
+	s := &site{t: t, snapshot: statustest.Healthy(), rank: status.RankAtRisk, received: 1}
 	s.snapshot.State.Level, s.snapshot.State.NextID = core.LevelPatience, 1
 	s.snapshot.Facts.View.Settled = true
 	s.snapshot.Facts.View.Voters = s.snapshot.State.NodeNames()
-	s.recorder.Features = []diagnosis.Feature{{Alerts: []diagnosis.Alert{{Kind: "fan", Title: "A fan has stopped", After: time.Minute, Check: s.checkFan}}}}
+	s.recorder.Features = []status.Feature{{Alerts: []status.Alert{{Kind: "fan", Title: "A fan has stopped", After: time.Minute, Check: s.checkFan}}}}
 	return s
 }
 
-func (s *site) checkFan(_ api.Snapshot, _ diagnosis.Status, list *diagnosis.Problems) bool {
+func (s *site) checkFan(_ api.Snapshot, _ status.Status, list *status.Problems) bool {
 	if s.isBroken && !s.isSilent {
-		list.Report(s.rank, diagnosis.Finding{Kind: "fan", Subject: diagnosis.AboutNode("a"), Title: diagnosis.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
+		list.Report(s.rank, status.Finding{Kind: "fan", Subject: status.AboutNode("a"), Title: status.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
 	}
 	return !s.isSilent
 }
@@ -72,14 +72,14 @@ const (
 func TestOneDeclarationGivesTheCardAndBothNotifications(t *testing.T) {
 	s := newSite(t)
 	s.isBroken = true
-	if _, has := diagnosis.NewStatus(s.snapshot, s.recorder.Features).Card("fan/a"); !has {
+	if _, has := status.NewStatus(s.snapshot, s.recorder.Features).Card("fan/a"); !has {
 		t.Error("the status has no card")
 	}
 	s.wantAfter(time.Minute, "")
 	s.wantAfter(interval, warning)
 	s.recorder.since = nil // another node leads
 	s.wantAfter(3*time.Minute, "")
-	s.rank = diagnosis.RankServiceDown
+	s.rank = status.RankServiceDown
 	s.wantAfter(justOver, "critical demo: A fan has stopped")
 	s.isBroken = false
 	s.wantAfter(justOver, resolved)

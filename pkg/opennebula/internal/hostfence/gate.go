@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
@@ -16,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Every power-off for a front-end passes core.Gate here, whether the restart, the host hook or a repair wants it (I10).
@@ -49,7 +49,7 @@ func (s *Server) awaitPatience(ctx context.Context, service core.ServiceName, ma
 		left := verdict.Until.Sub(now)
 		if verdict.Rule != announced {
 			announced = verdict.Rule
-			say(fmt.Sprintf("waiting %s for %s, because %s. %s", terminal.Duration(left.Seconds()), machine, verdict.Reason, diagnosis.SkipWait(&state, machine)))
+			say(fmt.Sprintf("waiting %s for %s, because %s. %s", terminal.Duration(left.Seconds()), machine, verdict.Reason, status.SkipWait(&state, machine)))
 		}
 		if clock.Pause(ctx, min(left, patiencePoll)) != nil {
 			return
@@ -87,7 +87,7 @@ func (s *Server) checkGate(ctx context.Context, service core.ServiceName, machin
 	case verdict.Allows(), s.needsNoPowerOff(ctx, &state, view, machine):
 		return nil
 	case verdict.Waits():
-		return tooEarly{rpc.Refuse("%s is not fenced yet, because %s. %s", machine, verdict.Reason, diagnosis.SkipWait(&state, machine))}
+		return tooEarly{rpc.Refuse("%s is not fenced yet, because %s. %s", machine, verdict.Reason, status.SkipWait(&state, machine))}
 	}
 	return rpc.Refuse("%s is not fenced, because %s", machine, verdict.Reason)
 }

@@ -8,13 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Cluster is the replicated State with its clock.
@@ -232,7 +232,7 @@ func (m *Monitor) Watch(ctx context.Context, service core.ServiceName) (opennebu
 
 func (m *Monitor) reportOf(r reading) opennebula.ProtectionReport {
 	r.report.At, r.report.Basis = r.began, r.basis
-	r.report.Summary.Age = diagnosis.Seconds(m.Cluster.Now().Sub(r.began))
+	r.report.Summary.Age = status.Seconds(m.Cluster.Now().Sub(r.began))
 	return r.report
 }
 

@@ -16,7 +16,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -24,6 +23,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -60,7 +60,7 @@ type Outcome struct {
 type Input struct {
 	Service   core.ServiceName
 	Snapshot  api.Snapshot // with the facts of a settled leader
-	Features  []diagnosis.Feature
+	Features  []status.Feature
 	Ceph      ceph.Survey
 	Forecast  Forecast
 	Inspected Inspected

@@ -13,17 +13,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // healthyInput returns the nodes a and b with a witness. a runs the front-end, and a VM that would move to b.
 func healthyInput() *Input {
-	in := &Input{Service: "front", Snapshot: reporttest.Healthy()}
+	in := &Input{Service: "front", Snapshot: statustest.Healthy()}
 	state := &in.Snapshot.State
 	state.Level = core.Level
 	state.Spec.Timing = core.Timing{Suspect: time.Second, Down: 3 * time.Second, Lease: 3 * time.Second}
 	state.Tables = map[core.TableName]map[string]core.Row{}
-	in.Snapshot.Facts.Now = reporttest.At(900)
+	in.Snapshot.Facts.Now = statustest.At(900)
 	in.Snapshot.Facts.View.Settled = true
 	in.Snapshot.Facts.View.Voters = []core.NodeName{"a", "b", "w"}
 	in.setRow(opennebula.Setups.Name, "front", opennebula.Setup{Pools: []string{"one"}, StorageFence: true})
@@ -245,6 +245,6 @@ func TestGolden(t *testing.T) {
 	if err := opennebula.HostListText(&hosts, opennebula.NewHostList(reports), terminal.Style{}); err != nil {
 		t.Fatal(err)
 	}
-	reporttest.Golden(t, "vm-list.txt", vms.String())
-	reporttest.Golden(t, "host-list.txt", hosts.String())
+	statustest.Golden(t, "vm-list.txt", vms.String())
+	statustest.Golden(t, "host-list.txt", hosts.String())
 }

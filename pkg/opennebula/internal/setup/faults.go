@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // This file adds the start and the end of a fault inside a front-end to the history, from which notifications are sent.
@@ -24,7 +24,7 @@ type storedFault struct {
 
 // faultKind is a kind of fault, with the events that begin and end it.
 type faultKind struct {
-	alert        diagnosis.Alert
+	alert        status.Alert
 	name         string
 	begins, ends core.EventKind
 	over         string // the reason of the recovery event

@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 
@@ -49,7 +49,7 @@ func (s *Server) Register(d *feature.Daemon) {
 	}
 	keepPoolsReadable := func(ctx context.Context) { s.keepPoolsReadable(ctx, allowReading) }
 	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits, s.discoverFrontEnds, s.keepSetUp, keepPoolsReadable)
-	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctor}, readiness.Check{OfCluster: s.doctorPools})
+	d.Checks = append(d.Checks, doctor.Check{OfCluster: s.doctor}, doctor.Check{OfCluster: s.doctorPools})
 	d.Own = append(d.Own, func(own *api.Own) {
 		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())
 		opennebula.OwnUnmonitored.Set(&own.Extra, s.monitoring.unmonitored())

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -109,7 +109,7 @@ func ShuttingDown(state *core.State, now core.Time) []core.NodeName {
 	for _, name := range state.NodeNames() {
 		// The node's own announcement comes only when systemd stops keepone-shutdown.service.
 		wasTold := roll.Step == planned.StepReboot && roll.IsBusy(name, state.Nodes[name].BootID) && now.Sub(roll.Since) < shutdownTimeout
-		if wasTold || diagnosis.WasShutDown(state, name, now) {
+		if wasTold || status.WasShutDown(state, name, now) {
 			nodes = append(nodes, name)
 		}
 	}

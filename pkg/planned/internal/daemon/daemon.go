@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
@@ -18,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 const (
@@ -121,16 +121,16 @@ func Call[Out any](ctx context.Context, d *Daemon, method string, in any) (out O
 // that an operator has set is left unchanged.
 func (d *Daemon) ExpectLoss(ctx context.Context, node core.NodeName, lasts time.Duration) {
 	const by = "keepone"
-	for _, id := range []string{diagnosis.CardID(diagnosis.KindLost, node), diagnosis.CardID(diagnosis.KindDrained, node)} {
+	for _, id := range []string{status.CardID(status.KindLost, node), status.CardID(status.KindDrained, node)} {
 		_ = d.CommitChange(ctx, func(state *core.State) (core.Command, error) { // without it there is one more message
-			row, has := diagnosis.MuteTable.Get(state, id)
-			switch _, holds := diagnosis.Mutes(state, d.Cluster.Now())[id]; {
+			row, has := status.MuteTable.Get(state, id)
+			switch _, holds := status.Mutes(state, d.Cluster.Now())[id]; {
 			case holds && row.Value.By != by, !has && lasts == 0, holds && lasts > 0:
 				return nil, nil
 			case lasts == 0:
-				return diagnosis.MuteTable.Remove(state, id), nil
+				return status.MuteTable.Remove(state, id), nil
 			}
-			return diagnosis.MuteTable.Put(state, id, diagnosis.StoredMute{For: lasts, By: by})
+			return status.MuteTable.Put(state, id, status.StoredMute{For: lasts, By: by})
 		})
 	}
 }

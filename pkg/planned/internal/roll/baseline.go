@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -21,7 +21,7 @@ import (
 type observation struct {
 	state  core.State
 	now    core.Time
-	status diagnosis.Status
+	status status.Status
 	facts  api.Facts
 	ceph   ceph.Health
 }
@@ -35,7 +35,7 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 		return observation{}, errUnsettled
 	}
 	o := observation{state: c.Cluster.State(), now: c.Cluster.Now(), facts: facts}
-	o.status = diagnosis.NewStatus(api.Snapshot{State: o.state, Facts: facts}, c.Views)
+	o.status = status.NewStatus(api.Snapshot{State: o.state, Facts: facts}, c.Views)
 	var err error
 	o.ceph, err = c.CephHealth(ctx, &o.state)
 	return o, err
@@ -44,13 +44,13 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 // unrelated lists the kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates, the
 // quorum and Ceph are checked separately.
 var unrelated = []string{
-	planned.KindRoll, diagnosis.KindBackup, "backup-damage", "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
-	diagnosis.KindTolerance, opennebula.KindUnprotected,
+	planned.KindRoll, status.KindBackup, "backup-damage", "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
+	status.KindTolerance, opennebula.KindUnprotected,
 }
 
 // problems returns the relevant problems, by a key that is stable while they last.
-func (o observation) problems() map[string]diagnosis.Problem {
-	all := map[string]diagnosis.Problem{}
+func (o observation) problems() map[string]status.Problem {
+	all := map[string]status.Problem{}
 	for _, p := range slices.Backward(o.status.Problems) {
 		isUnrelated := slices.Contains(unrelated, p.Kind) || strings.HasPrefix(p.Kind, "notify") || strings.HasPrefix(p.Kind, "ups-")
 		if p.Severity != core.SeverityInfo && !isUnrelated {
@@ -70,13 +70,13 @@ func count[T any](list []T, works func(T) bool) int {
 	return n
 }
 
-func healthOf(n diagnosis.Node) planned.Health {
+func healthOf(n status.Node) planned.Health {
 	return planned.Health{
-		Links:    count(n.Links, func(l diagnosis.Link) bool { return l.Up }),
-		Storage:  count(n.Storage, func(s diagnosis.Storage) bool { return s.Ready }),
-		Uplinks:  count(n.Uplinks, func(u diagnosis.Uplink) bool { return u.Connected }),
-		BMC:      int(diagnosis.Number(n.BMC == "ready")),
-		Watchdog: int(diagnosis.Number(n.Watchdog > 0)),
+		Links:    count(n.Links, func(l status.Link) bool { return l.Up }),
+		Storage:  count(n.Storage, func(s status.Storage) bool { return s.Ready }),
+		Uplinks:  count(n.Uplinks, func(u status.Uplink) bool { return u.Connected }),
+		BMC:      int(status.Number(n.BMC == "ready")),
+		Watchdog: int(status.Number(n.Watchdog > 0)),
 	}
 }
 
@@ -91,7 +91,7 @@ func (o observation) baseline() planned.Baseline {
 		b.Nodes[core.NodeName(n.Name)] = healthOf(n)
 	}
 	for _, service := range o.status.Services {
-		if service.State == diagnosis.StateRunning {
+		if service.State == status.StateRunning {
 			b.Candidates[service.Name] = len(service.Next)
 		}
 	}
@@ -137,7 +137,7 @@ func (o observation) compare(before planned.Baseline, phase nodePhase) step.Resu
 	}
 	for _, service := range o.status.Services {
 		had := before.Candidates[service.Name]
-		if service.State == diagnosis.StateRunning && len(service.Next) < had {
+		if service.State == status.StateRunning && len(service.Next) < had {
 			return step.Wait("only %d nodes could take over %s, instead of %d", len(service.Next), service.Name, had)
 		}
 	}

@@ -5,30 +5,30 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 func wellObserved() observation {
 	o := observation{}
 	o.ceph.Manager = true
-	o.status.Nodes = []diagnosis.Node{{
+	o.status.Nodes = []status.Node{{
 		Name: "a", BMC: "ready", Watchdog: 1,
-		Links: []diagnosis.Link{{Up: true}, {Up: true}, {}}, Storage: []diagnosis.Storage{{Ready: true}}, Uplinks: []diagnosis.Uplink{{Connected: true}},
+		Links: []status.Link{{Up: true}, {Up: true}, {}}, Storage: []status.Storage{{Ready: true}}, Uplinks: []status.Uplink{{Connected: true}},
 	}}
-	o.status.Services = []diagnosis.Service{
-		{Name: "one", State: diagnosis.StateRunning, Next: []string{"a", "c"}},
+	o.status.Services = []status.Service{
+		{Name: "one", State: status.StateRunning, Next: []string{"a", "c"}},
 		{Name: "stopped", Next: []string{"a", "b", "c"}},
 	}
-	o.status.Problems = []diagnosis.Problem{{About: "b", Kind: "known", Severity: core.SeverityWarning}}
+	o.status.Problems = []status.Problem{{About: "b", Kind: "known", Severity: core.SeverityWarning}}
 	return o
 }
 
 func TestWhatIsWorseThanBefore(t *testing.T) {
 	problem := func(kind string, severity core.Severity) func(*observation) {
 		return func(o *observation) {
-			p := diagnosis.Finding{Kind: kind, Subject: diagnosis.AboutNode("c"), Title: diagnosis.Fact("a link is silent").For(12)}.Problem()
+			p := status.Finding{Kind: kind, Subject: status.AboutNode("c"), Title: status.Fact("a link is silent").For(12)}.Problem()
 			p.Severity = severity
 			o.status.Problems = append(o.status.Problems, p)
 		}
@@ -46,9 +46,9 @@ func TestWhatIsWorseThanBefore(t *testing.T) {
 		{func(o *observation) { o.status.Nodes[0].BMC = "unusable" }, "the BMC of a"},
 		{func(o *observation) { o.status.Nodes[0].Watchdog = 0 }, "the watchdog of a"},
 		{func(o *observation) { o.status.Services[0].Next = []string{"a"} }, "only 1 nodes could take over one, instead of 2"},
-		{func(o *observation) { o.status.Services[0] = diagnosis.Service{Name: "one"} }, ""},
+		{func(o *observation) { o.status.Services[0] = status.Service{Name: "one"} }, ""},
 		{func(o *observation) {
-			o.status.Services[1] = diagnosis.Service{Name: "stopped", State: diagnosis.StateRunning}
+			o.status.Services[1] = status.Service{Name: "stopped", State: status.StateRunning}
 		}, ""},
 		{problem("link", core.SeverityWarning), "node c: a link is silent"},
 		{problem("link", core.SeverityInfo), ""},

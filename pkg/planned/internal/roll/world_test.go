@@ -9,12 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // world is a cluster with a Controller on each node. Its rolls take a, c and b in this order.
@@ -251,11 +251,11 @@ func (w *world) commit(row core.SetRow, err error) {
 }
 
 func (w *world) announceShutdown(node core.NodeName) {
-	w.commit(diagnosis.ShutdownTable.Put(&w.Has, string(node), struct{}{}))
+	w.commit(status.ShutdownTable.Put(&w.Has, string(node), struct{}{}))
 }
 
 func (w *world) isMuted(node core.NodeName) bool {
-	_, muted := diagnosis.Mutes(&w.Has, w.At)[diagnosis.CardID(diagnosis.KindLost, node)]
+	_, muted := status.Mutes(&w.Has, w.At)[status.CardID(status.KindLost, node)]
 	return muted
 }
 

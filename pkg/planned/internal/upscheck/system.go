@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // keepAliveInterval is also the time in which a node notices that a restart of upsd has dropped its login.
@@ -25,7 +25,7 @@ func Register(d *feature.Daemon) {
 	c := &Checker{Server: d.Requests, Upsd: Network{Unseal: d.Keys.Unseal}, RunsUpsmon: func() bool { return RunsUpsmon(os.DirFS("/proc")) }}
 	c.Handle()
 	d.Own = append(d.Own, c.AddOwn)
-	d.Checks = append(d.Checks, readiness.Check{OfCluster: c.Doctor})
+	d.Checks = append(d.Checks, doctor.Check{OfCluster: c.Doctor})
 	d.WhenCurrent(c.Run, c.HoldLogins)
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
@@ -58,7 +58,7 @@ func Register(d *feature.Daemon) {
 	d.WhenCurrent(n.run)
 	d.BeforeStart = append(d.BeforeStart, n.beforeStart)
 	d.Own = append(d.Own, n.addOwn)
-	d.Checks = append(d.Checks, readiness.Check{OfCluster: func(ctx context.Context) []api.Check {
+	d.Checks = append(d.Checks, doctor.Check{OfCluster: func(ctx context.Context) []api.Check {
 		return doctorChecks(api.Snapshot{State: d.Requests.Cluster.State(), Facts: d.Requests.Facts(ctx)})
 	}})
 	(&server{Server: d.Requests, user: d.CephUser}).register()

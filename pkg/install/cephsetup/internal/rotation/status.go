@@ -3,9 +3,9 @@ package rotation
 import (
 	"fmt"
 
-	"github.com/keepone-ha/keepone/internal/operate/diagnosis"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // ownReport is part of a node's report while it has something to say about a rotation.
@@ -19,9 +19,9 @@ func (n *node) addOwn(own *api.Own) {
 }
 
 // Status is the rotation's part of a status.
-var Status = diagnosis.Feature{Problems: func(snapshot api.Snapshot, _ diagnosis.Status, problems *diagnosis.Problems) {
-	problems.Report(diagnosis.RankAtRisk, failedSwitches(snapshot)...)
-	problems.Report(diagnosis.RankNotice, unfinished(snapshot)...)
+var Status = status.Feature{Problems: func(snapshot api.Snapshot, _ status.Status, problems *status.Problems) {
+	problems.Report(status.RankAtRisk, failedSwitches(snapshot)...)
+	problems.Report(status.RankNotice, unfinished(snapshot)...)
 }}
 
 // doctorChecks returns the same findings as lines of `keepone doctor`.
@@ -39,17 +39,17 @@ func doctorChecks(snapshot api.Snapshot) []api.Check {
 	return checks
 }
 
-func failedSwitches(snapshot api.Snapshot) []diagnosis.Finding {
+func failedSwitches(snapshot api.Snapshot) []status.Finding {
 	r := load(&snapshot.State)
-	var findings []diagnosis.Finding
+	var findings []status.Finding
 	for _, name := range snapshot.State.NodeNames() {
 		found := ownReport.Of(snapshot.Facts.Own[name].Extra)
 		if found == nil || found.Problem == "" {
 			continue
 		}
-		findings = append(findings, diagnosis.Finding{
-			Kind: "ceph-user", Subject: diagnosis.AboutNode(name),
-			Title: diagnosis.It("can't switch to Ceph's user client.%s", r.Current), Cause: found.Problem,
+		findings = append(findings, status.Finding{
+			Kind: "ceph-user", Subject: status.AboutNode(name),
+			Title: status.It("can't switch to Ceph's user client.%s", r.Current), Cause: found.Problem,
 			Effect: "The node can't take over a service with the old key once the old user is deleted",
 			Steps:  []string{"correct the cause, and the node switches by itself"},
 		})
@@ -58,10 +58,10 @@ func failedSwitches(snapshot api.Snapshot) []diagnosis.Finding {
 }
 
 // unfinished returns a finding while a rotation is in progress. No step of a rotation runs without an operator.
-func unfinished(snapshot api.Snapshot) []diagnosis.Finding {
+func unfinished(snapshot api.Snapshot) []status.Finding {
 	r := load(&snapshot.State)
-	finding := diagnosis.Finding{
-		Kind: "ceph-key-rotation", Subject: diagnosis.AboutCluster(), Title: diagnosis.Complete("the rotation of the Ceph key is unfinished"),
+	finding := status.Finding{
+		Kind: "ceph-key-rotation", Subject: status.AboutCluster(), Title: status.Complete("the rotation of the Ceph key is unfinished"),
 	}
 	switch r.Phase {
 	case phaseNone:
@@ -76,7 +76,7 @@ func unfinished(snapshot api.Snapshot) []diagnosis.Finding {
 		finding.Cause = fmt.Sprintf("Ceph may still accept the old key of client.%s", r.From)
 		finding.Steps = []string{finishAdvice(snapshot, r)}
 	}
-	return []diagnosis.Finding{finding}
+	return []status.Finding{finding}
 }
 
 func finishAdvice(snapshot api.Snapshot, r Rotation) string {

@@ -1,4 +1,0 @@
-// Package report renders the output of the command line: as JSON for scripts, and as text for operators. It depends
-// only on its arguments. Package internal/operate/diagnosis finds the problems that it shows. A feature's output is in the
-// feature's own package.
-package report

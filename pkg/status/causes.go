@@ -1,0 +1,89 @@
+package status
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// This file merges the cards of causes that follow from each other, such as a roll and the reboot of its node.
+
+// absenceKinds lists the cards that a node causes by shutting down, being off and booting.
+var absenceKinds = []string{KindLost, KindStorage, KindNetwork, kindDaemon, kindLink}
+
+// includesDrainOf reports whether the drain of a node is part of the planned work.
+func (e Expected) includesDrainOf(node string) bool {
+	return e.Cluster || slices.Contains(e.Drained, node) || slices.Contains(e.Absent, node)
+}
+
+// mergeCauses changes the cause of each problem that belongs to the card of another problem. It returns the former causes
+// by the ID of that card.
+func (b builder) mergeCauses(s Status) map[string][]string {
+	included := map[string][]string{}
+	move := func(from, to string, isExpected bool) {
+		for i := range s.Problems {
+			if p := &s.Problems[i]; p.cause == from && from != to {
+				p.cause = to
+				p.isExpected = isExpected
+				included[to] = append(included[to], from)
+			}
+		}
+	}
+	for i := range s.Problems {
+		f, cause := s.Problems[i].Finding(), s.Problems[i].cause
+		lost := CardID(KindLost, f.Subject.Name)
+		switch {
+		case f.JoinsCard != "" && s.hasCause(f.JoinsCard):
+			move(cause, f.JoinsCard, false)
+		case !f.FollowsLoss || !s.hasCause(lost):
+		case cause == lost:
+			included[lost] = append(included[lost], CardID(f.Kind, f.Subject.Name))
+		case b.waitsForFence(f.Subject.Name, s):
+			move(cause, lost, false)
+		default:
+			move(lost, cause, false)
+		}
+	}
+	for i := range s.Problems {
+		expected := s.Problems[i].Finding().Expects
+		for _, other := range s.Problems {
+			if b.isExplained(other.cause, expected, s) {
+				move(other.cause, s.Problems[i].cause, true)
+			}
+		}
+	}
+	return included
+}
+
+func (s Status) hasCause(id string) bool {
+	return slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.cause == id })
+}
+
+// waitsForFence reports whether services or VMs stay down until a node is proven off. That is more urgent than anything else
+// about the node.
+func (b builder) waitsForFence(node string, s Status) bool {
+	down, _ := heldBy(s, node)
+	needsConfirmation := func(p Problem) bool { return p.Finding().Subject.Name == node && p.Finding().NeedsConfirmation }
+	return len(down) > 0 || b.openFence(core.NodeName(node)) != nil || slices.ContainsFunc(s.Problems, needsConfirmation)
+}
+
+// isExplained reports whether planned work explains all problems of a cause.
+func (b builder) isExplained(cause string, expected Expected, s Status) bool {
+	kind, name, _ := strings.Cut(cause, "/")
+	switch {
+	case !expected.Cluster && !slices.Contains(expected.Absent, name):
+		return false
+	case kind == KindQuorum:
+		return true
+	case kind == KindGuests:
+		// Nobody can help a VM while the front-end stops and starts.
+		return expected.Cluster
+	case kind == kindDown || kind == kindCandidates:
+		// Once maintenance mode is off, the start needs the services.
+		return expected.Cluster && b.state.Maintenance.On
+	case kind == KindLost && b.waitsForFence(name, s):
+		return expected.Cluster && b.state.Maintenance.On
+	}
+	return slices.Contains(absenceKinds, kind)
+}

@@ -1,0 +1,119 @@
+package status
+
+import (
+	"maps"
+	"reflect"
+
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// Feature is what one feature adds to a status, on the command line, on the web page and in the metrics.
+// cmd/features lists them. Each field may be empty.
+type Feature struct {
+	// Fields and ServiceFields are the JSON members that Describe may set in Status.Extra and Service.Extra.
+	Fields, ServiceFields []Member
+	WhatIfFields          []Member // the JSON members that `keepone what-if` may set in WhatIf.Extra
+	Describe              func(api.Snapshot, *Status)
+	// Excludes returns the nodes on which no service would start, each with the reason.
+	Excludes func(api.Snapshot) map[core.NodeName]string
+	Problems func(api.Snapshot, Status, *Problems) // those without a notification of their own
+	Alerts   []Alert
+	// Tolerance adds what else would not survive the loss of a machine, or is not known to.
+	Tolerance func(api.Snapshot, Status, *Tolerance)
+	// PrintService writes lines below the table of services, and Print a section after the nodes.
+	PrintService func(*terminal.Printer, Service)
+	Print        func(*terminal.Printer, Status)
+	Metrics      []Metric
+}
+
+// Member is an api.Field of any type.
+type Member interface {
+	Member() (name string, of reflect.Type)
+}
+
+// Metric is a gauge for Prometheus. Its name and its labels are a public interface.
+type Metric struct {
+	Name    string // without "keepone_"
+	Help    string
+	Labels  []string
+	Collect func(api.Snapshot, Status, Gauge)
+}
+
+// Gauge records one value of a Metric.
+type Gauge func(value float64, labels ...string)
+
+// Number returns the gauge value of a boolean: 1 or 0.
+func Number(fact bool) float64 {
+	if fact {
+		return 1
+	}
+	return 0
+}
+
+// ExcludedNodes returns the nodes on which a feature would start no service, each with the reason.
+func ExcludedNodes(snapshot api.Snapshot, features []Feature) map[core.NodeName]string {
+	all := map[core.NodeName]string{}
+	for _, f := range features {
+		if f.Excludes != nil {
+			maps.Copy(all, f.Excludes(snapshot))
+		}
+	}
+	return all
+}
+
+// The same types without their methods.
+type (
+	plainStatus  Status
+	plainService Service
+)
+
+// MarshalJSON implements json.Marshaler.
+func (s Status) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainStatus(s)) }
+
+// MarshalJSON implements json.Marshaler.
+func (s Service) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainService(s)) }
+
+// Rank is the severity of a problem. The status lists the lowest rank first.
+type Rank int
+
+// The ranks.
+const (
+	RankNoQuorum    Rank = iota // nothing can be started or moved
+	RankServiceDown             // a service is down, or this problem keeps it down
+	RankNodeLost                // a node is lost
+	RankAtRisk                  // the next failure would take a service down, or keep it down
+	RankMinor                   // the services are not affected
+	RankNotice                  // not a problem yet
+	rankCount
+)
+
+// Problems contains the problems of each rank, in the order in which they were added.
+type Problems [rankCount][]Problem
+
+// Add adds problems, and sets their severity from the rank.
+func (r *Problems) Add(at Rank, problems ...Problem) {
+	for _, p := range problems {
+		p.Severity = at.severity()
+		r[at] = append(r[at], p)
+	}
+}
+
+// Report adds a problem for each finding.
+func (r *Problems) Report(at Rank, findings ...Finding) {
+	for _, f := range findings {
+		r.Add(at, f.Problem())
+	}
+}
+
+func (at Rank) severity() core.Severity {
+	switch at {
+	case RankNoQuorum, RankServiceDown:
+		return core.SeverityCritical
+	case RankNotice:
+		return core.SeverityInfo
+	case RankNodeLost, RankAtRisk, RankMinor, rankCount:
+	}
+	return core.SeverityWarning
+}
