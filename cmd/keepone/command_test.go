@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console/consoletest"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
 )
 
 // walkCommands calls visit for cmd and all commands below it.

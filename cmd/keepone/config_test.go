@@ -12,10 +12,10 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console/consoletest"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
 )
 
 // TestConfigCheckIsInterruptible: Ctrl-C stops the command while its input is still open.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // sinceLayouts are the forms of a time for --since. Without a zone it is UTC, as in the history itself.

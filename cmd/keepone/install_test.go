@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // serveIntroduction answers new nodes on loopback like a member whose clock is three minutes

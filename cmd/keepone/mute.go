@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 func muteCommand(c *console.Console) *cobra.Command {

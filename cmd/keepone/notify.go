@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 func notifyCommand(c *console.Console) *cobra.Command {

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/cmd/features"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/version"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // init replaces the program if it is built with the tag pages. It then writes keepone's manual

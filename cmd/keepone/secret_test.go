@@ -5,8 +5,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
+	"github.com/keepone-ha/keepone/pkg/admin/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console/consoletest"
 )
 
 // TestSecretIsNotEchoed: the terminal does not show a password, and the process can't leave a core

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/cmd/internal/support"
+	"github.com/keepone-ha/keepone/pkg/admin/console"
+	"github.com/keepone-ha/keepone/pkg/admin/support"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 func supportBundleCommand(c *console.Console) *cobra.Command {

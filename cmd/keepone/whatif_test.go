@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 )
 
 func TestPredictionWaitsOnlyForAnElection(t *testing.T) {

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 )
 
 const (
@@ -159,6 +159,6 @@ func hasSurvivingHolder(s *core.State, boots map[core.NodeName]core.BootID, v co
 }
 
 // Register adds this feature to a daemon.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	d.WhenCurrent(recorder{Cluster: d.Requests.Cluster, Leads: d.Leads, View: d.View, Warn: d.Log.Warn}.Run)
 }

@@ -4,10 +4,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // CheckNodeFile returns the settings in a node file, or refuses it with its problems.

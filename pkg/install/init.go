@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
 	"github.com/keepone-ha/keepone/pkg/notify/notifier"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // InitOptions are the options of `keepone init`.

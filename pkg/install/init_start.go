@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/install/remote"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // electionTimeout allows for the first election on a busy machine. It usually takes a second.

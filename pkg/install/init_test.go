@@ -14,12 +14,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console/consoletest"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // LineFileFlag is the option that names a file with the join line. The line contains a secret, and every user can

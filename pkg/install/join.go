@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 )
 
 // JoinOptions are the arguments and options of `keepone join`.

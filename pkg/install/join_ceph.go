@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // writeCephFiles writes the missing files of the Ceph client. It never replaces a file, and prints how existing

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
@@ -19,7 +20,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // newMember is a node that joins with a line of `keepone node add`.

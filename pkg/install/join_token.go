@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // prepareDocumented checks and prepares this machine as a join with a line does. It ignores a cluster that does

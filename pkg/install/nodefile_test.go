@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // TestResolveLinks: a node uses the links in the cluster document, and its machine must have them.

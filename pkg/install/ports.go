@@ -8,8 +8,8 @@ import (
 	"net/netip"
 	"syscall"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // checkPortIsFree refuses a node on which another program listens on keeponed's TCP port. The default is also that of Ceph's radosgw.

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 func TestPortInUseIsRefused(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
 // I1: the jobs of two nodes on one LUN get different keys.

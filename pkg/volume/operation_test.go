@@ -14,14 +14,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -102,7 +102,7 @@ func (v *withVolume) run(ctx context.Context) {
 	}
 }
 
-// Faults implements feature.Inspector, like the next two.
+// Faults implements plugin.Inspector, like the next two.
 func (v *withVolume) Faults(context.Context, container.Exec) ([]string, error) { return v.faults, nil }
 
 func (v *withVolume) FaultsOf(context.Context, requests.Caller, core.ServiceName) ([]string, bool) {

@@ -10,14 +10,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/systemd"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
@@ -194,7 +194,7 @@ func (o OwnSnapshots) Remove(ctx context.Context, service core.ServiceName, name
 }
 
 // newRehearsals returns the part that runs clones of services on a daemon's node.
-func newRehearsals(d *feature.Daemon) *rehearsal.Runner {
+func newRehearsals(d *plugin.Daemon) *rehearsal.Runner {
 	r := &rehearsal.Runner{Config: rehearsal.Config{
 		Node: d.File.Name, Ceph: d.Ceph, DataDir: d.File.DataDir, RunDir: d.File.RunDir, CgroupRoot: d.File.CgroupRoot, Log: d.Log,
 		Start: func(ctx context.Context, job rehearsal.Job, say func(string)) (rehearsal.Clone, error) {

@@ -5,12 +5,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/share"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -54,7 +54,7 @@ type shareWatcher struct {
 	states map[core.ServiceName][]ShareState
 }
 
-func watchShares(d *feature.Daemon, state func() core.State) {
+func watchShares(d *plugin.Daemon, state func() core.State) {
 	w := &shareWatcher{self: d.File.Name, runDir: d.File.RunDir, state: state}
 	d.WhenCurrent(w.watch)
 	d.Own = append(d.Own, func(own *api.Own) {

@@ -5,12 +5,12 @@ import (
 	"io"
 	"sync"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )
@@ -23,7 +23,7 @@ type Server struct {
 	Rehearse   Rehearse
 	// DrillRestore executes a restore drill on this node.
 	DrillRestore DrillRestore
-	Inspector    feature.Inspector
+	Inspector    plugin.Inspector
 	// OnBattery returns the names of the UPSes that run on their batteries. It may be nil.
 	OnBattery func(*core.State) []string
 
@@ -31,7 +31,7 @@ type Server struct {
 }
 
 // Register adds this feature to a daemon. It uses the Inspector of an earlier feature.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	rehearsals := newRehearsals(d)
 	s := &Server{
 		Server: d.Requests, Jobs: jobsOf(d), Inspector: d.Inspector, Rehearse: rehearsals.Run, DrillRestore: rehearsals.Drill,
@@ -75,7 +75,7 @@ func (s *Server) Handle() {
 }
 
 // jobsOf returns the helper processes of a daemon.
-func jobsOf(d *feature.Daemon) Jobs {
+func jobsOf(d *plugin.Daemon) Jobs {
 	return Jobs{
 		Ceph: d.Ceph, Mounts: d.File.VolumesDir, RunDir: d.File.RunDir,
 		Run: func(ctx context.Context, job Job, each func(JobProgress)) error {

@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -65,7 +65,7 @@ type Server struct {
 }
 
 // Register adds this feature to a daemon. It serves the page if the node file has an address for it.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	s := &Server{
 		Server: d.Requests, CA: d.Keys.WebCA, Ceph: d.Survey, loggedOut: make(chan struct{}, 1),
 		PowerOn: func(ctx context.Context, node core.NodeName) bool {

@@ -6,11 +6,11 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/poweron"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
-	"github.com/keepone-ha/keepone/pkg/operate/power"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
@@ -39,7 +39,7 @@ const (
 type fenceDevices struct {
 	reader   *fence.Reader
 	checks   *doctor.BMCs
-	power    *power.Switch
+	power    *poweron.Switch
 	checkNow chan struct{} // 1: an operator runs `keepone fence check`
 }
 
@@ -67,7 +67,7 @@ func (d *daemon) connectDevices() {
 	d.devices = fenceDevices{
 		reader:   reader,
 		checks:   doctor.NewBMCs(d.n.name, reader, machines, agentParts{d}.Watch, func() { nudge(d.reportNow); d.stir() }),
-		power:    power.New(func() core.State { return *d.state() }, reader, log),
+		power:    poweron.New(func() core.State { return *d.state() }, reader, log),
 		checkNow: make(chan struct{}, 1),
 	}
 	d.devices.power.WakeWith(d.n.sendWake)

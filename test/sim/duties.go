@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -14,7 +15,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 )
@@ -133,7 +133,7 @@ func (s published) Load() ([]byte, error) {
 
 func (s published) Save(text []byte) error { s.n.asked = text; return nil }
 
-// drive has pkg/operate/requests carry out an operator's request at a node whose daemon answers.
+// drive has pkg/admin/requests carry out an operator's request at a node whose daemon answers.
 func (w *World) drive(c core.AddRequest) bool {
 	for range 5 {
 		n := w.nodes[w.rng.IntN(len(w.nodes))]
@@ -195,7 +195,7 @@ func (d *daemon) linkAges() map[core.NodeName]map[int]time.Duration {
 // managerParts are what pkg/pacemaker uses of a daemon and its node.
 type managerParts struct{ agentParts }
 
-// clusterParts are what pkg/operate/requests uses of it.
+// clusterParts are what pkg/admin/requests uses of it.
 type clusterParts struct{ managerParts }
 
 // Now implements requests.Cluster.

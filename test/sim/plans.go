@@ -10,11 +10,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 	"github.com/keepone-ha/keepone/pkg/storage"
@@ -114,7 +114,7 @@ func (d *daemon) startSteward() {
 		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
 		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown, Hypervisor: n.hypervisor,
 	}
-	s.Pacemaker = func() feature.ManagerReading { return d.monitor }
+	s.Pacemaker = func() plugin.ManagerReading { return d.monitor }
 	s.Handle()
 	n.spawn(d, func(p *process) { s.Wake(p.ctx(p.within(0))) })
 	for _, loop := range s.Loops() {

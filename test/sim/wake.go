@@ -15,7 +15,7 @@ func wakeAddress(shape Shape, id int) string {
 	return fmt.Sprintf("02:00:00:00:01:%02x", id+1)
 }
 
-// sendWake implements power.WakeFunc. Only an orderly shutdown arms a network card, and the card needs power.
+// sendWake implements poweron.WakeFunc. Only an orderly shutdown arms a network card, and the card needs power.
 func (n *node) sendWake(card net.HardwareAddr, _ []netip.Addr) error {
 	w := n.w
 	at := slices.IndexFunc(w.nodes, func(m *node) bool { return wakeAddress(w.shape, m.id) == card.String() })

@@ -6,11 +6,11 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // PrintCephRemoval prints the script of `keepone ceph setup --remove`.

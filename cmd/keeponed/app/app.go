@@ -14,6 +14,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/poweron"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/leader"
@@ -30,9 +33,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/probe"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/power"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/status/collect"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
@@ -87,8 +87,8 @@ type App struct {
 	local    *rpc.Local
 	requests *requests.Server
 	status   *collect.Collector
-	power    *power.Switch
-	offers   feature.Offers
+	power    *poweron.Switch
+	offers   plugin.Offers
 
 	managerStart managerStart
 
@@ -222,7 +222,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 	a.leader.Restrain(a.guard) // I5: before any loop runs
 	a.local = rpc.NewLocal(a.log)
 	a.requests = a.newRequests(ctx)
-	a.power = power.New(a.replica.State, a.bmcs, a.log)
+	a.power = poweron.New(a.replica.State, a.bmcs, a.log)
 	a.power.WakeWith(netif.Wake)
 	a.peers.Handle(requests.MethodHolder, a.requests.ServeHolder)
 	a.offers = a.register()

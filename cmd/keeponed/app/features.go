@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"github.com/keepone-ha/keepone/cmd/features"
-	support "github.com/keepone-ha/keepone/cmd/internal/support/server"
+	"github.com/keepone-ha/keepone/pkg/admin/pins"
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/support"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
@@ -15,8 +17,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/probe"
 	"github.com/keepone-ha/keepone/pkg/notify/sender"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/pins"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
@@ -25,7 +25,7 @@ import (
 )
 
 // registered lists the features in the order in which they register. No other file of this package names a feature.
-var registered = []func(*feature.Daemon){
+var registered = []func(*plugin.Daemon){
 	frontend.Register,
 	volume.Register,
 	daemon.Register,
@@ -38,13 +38,13 @@ var registered = []func(*feature.Daemon){
 }
 
 // register lets each feature add its part. The replica and the request server must exist.
-func (a *App) register() feature.Offers {
-	d := &feature.Daemon{
-		Node: feature.Node{
+func (a *App) register() plugin.Offers {
+	d := &plugin.Daemon{
+		Node: plugin.Node{
 			File: a.file, BootID: a.instance, Keys: a.id, Programs: a.programs, Log: a.log, Stderr: a.helpers.Log,
 			Helpers: a.helpers, Ceph: a.ceph(), CephUser: a.cephUser, Containers: a.containers, Services: services{a.prober, a},
 		},
-		Cluster: feature.Cluster{
+		Cluster: plugin.Cluster{
 			Requests: a.requests, Local: a.local, Peers: a.peers, Power: a.power, Views: features.Views,
 			Leads: a.leads, VerifyQuorum: a.replica.VerifyQuorum,
 			View: func(state core.State) core.View { return a.observer.View(state, boottime.Now(), a.voters()) },
@@ -63,7 +63,7 @@ func (a *App) register() feature.Offers {
 	return d.Offers
 }
 
-// services implements feature.Services and collect.Agent. The agent starts after the daemon's ports.
+// services implements plugin.Services and collect.Agent. The agent starts after the daemon's ports.
 type services struct {
 	*probe.Prober
 	app *App

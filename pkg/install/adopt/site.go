@@ -8,10 +8,10 @@ import (
 	"os"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ssh"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // Site is the machine of a front-end that is only read, before there is a cluster.

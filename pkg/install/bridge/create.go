@@ -7,10 +7,10 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/network/hostnet"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // DefaultName is the name of a bridge that keepone creates.

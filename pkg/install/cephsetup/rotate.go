@@ -3,9 +3,9 @@ package cephsetup
 import (
 	"context"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup/internal/rotation"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 )
 
 // RotateOptions are the options of `keepone ceph rotate-key`.
@@ -18,7 +18,7 @@ func RotateKey(ctx context.Context, c *console.Console, o RotateOptions) error {
 }
 
 // Register adds the rotation of the key to keeponed.
-func Register(d *feature.Daemon) { rotation.Register(d) }
+func Register(d *plugin.Daemon) { rotation.Register(d) }
 
 // Status reports an unfinished rotation, and nodes that can't switch to the new key.
 var Status = rotation.Status

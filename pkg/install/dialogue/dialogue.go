@@ -14,9 +14,9 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // Question asks an operator for one value. Its key names the value in an answers file.

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 	"github.com/keepone-ha/keepone/pkg/driver/localbmc"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // bmcUser is the name of the user that keepone creates in each BMC.

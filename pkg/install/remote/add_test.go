@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 )
 
 // sshHere replaces ssh by a program that runs each command on this machine. Folders that the

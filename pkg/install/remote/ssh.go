@@ -15,9 +15,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/driver/ssh"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // sshNode is a node that is reached over SSH.

@@ -10,16 +10,16 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/notify/internal/alerts"
 	"github.com/keepone-ha/keepone/pkg/notify/notifier"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // Register adds this feature to a daemon.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	t := targets{
 		Program: notifier.In(d.Programs), unseal: d.Keys.Unseal,
 		test: func() notify.Message {

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 )
 
 const (
@@ -47,7 +47,7 @@ type databaseReading struct {
 	isOutside bool
 }
 
-func watchDatabases(d *feature.Daemon) {
+func watchDatabases(d *plugin.Daemon) {
 	w := &databaseWatcher{
 		self: d.File.Name, log: d.Log,
 		state: func() core.State { return d.Requests.Cluster.State() },

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
@@ -17,11 +18,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 )
 
 // Register adds this feature to a daemon.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	j := newJobs(accessOf(d))
 	j.handle()
 	j.setup.Register(d)
@@ -35,7 +35,7 @@ func Register(d *feature.Daemon) {
 }
 
 // accessOf returns the real containers, hypervisors and Ceph of a daemon.
-func accessOf(d *feature.Daemon) *access.Daemon {
+func accessOf(d *plugin.Daemon) *access.Daemon {
 	a := &access.Daemon{
 		Server: d.Requests, FrontEnds: frontEndsOf(d), IsOff: d.Power.IsOff,
 		ListVMs: func(ctx context.Context) ([]libvirt.VM, error) { return libvirt.AllVMs(ctx, libvirt.Here) },
@@ -75,7 +75,7 @@ func listForeignHere(ctx context.Context) ([]string, error) {
 }
 
 // frontEndsOf returns the access to the containers of a daemon's node.
-func frontEndsOf(d *feature.Daemon) FrontEnds {
+func frontEndsOf(d *plugin.Daemon) FrontEnds {
 	return FrontEnds{
 		Client: func(service core.ServiceSpec, login core.ProbeSpec) (*oned.Client, error) {
 			return newClient(d, service, login)
@@ -89,7 +89,7 @@ func frontEndsOf(d *feature.Daemon) FrontEnds {
 }
 
 // newClient returns a client for the OpenNebula in a service's container on this node.
-func newClient(d *feature.Daemon, service core.ServiceSpec, login core.ProbeSpec) (*oned.Client, error) {
+func newClient(d *plugin.Daemon, service core.ServiceSpec, login core.ProbeSpec) (*oned.Client, error) {
 	if len(service.Network.Addresses) == 0 {
 		return nil, fmt.Errorf("service %s has no address", service.Name)
 	}

@@ -5,17 +5,17 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
 func TestClientNeedsAnAddressAndAPassword(t *testing.T) {
-	var d feature.Daemon
+	var d plugin.Daemon
 	d.Keys = accesstest.Must(pki.Init(t.TempDir(), "n1"))
 	d.Containers = &container.Containers{}
 	d.Requests = &requests.Server{Cluster: requeststest.Fixed{}}

@@ -13,6 +13,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
@@ -20,7 +21,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/setup"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 type (
@@ -79,17 +79,17 @@ func (s *Server) jobs() jobs {
 // Handle adds this feature's methods and work to the server of requests.
 func (s *Server) Handle() { s.jobs().handle() }
 
-// FaultsOf implements feature.Inspector. It returns the drivers that can't start in a front-end.
+// FaultsOf implements plugin.Inspector. It returns the drivers that can't start in a front-end.
 func (s *Server) FaultsOf(ctx context.Context, c requests.Caller, service core.ServiceName) (failed []string, known bool) {
 	return s.jobs().setup.FaultsOf(ctx, c, service)
 }
 
-// Faults implements feature.Inspector.
+// Faults implements plugin.Inspector.
 func (*Server) Faults(ctx context.Context, exec container.Exec) ([]string, error) {
 	return setup.FailedDrivers(ctx, exec)
 }
 
-// Broken implements feature.Inspector.
+// Broken implements plugin.Inspector.
 func (s *Server) Broken(before, after []string) string { return s.jobs().setup.Broken(before, after) }
 
 // FenceHost fences the node or host that the front-end of a service knows as host. It returns when the whole machine is

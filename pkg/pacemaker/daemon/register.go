@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
@@ -16,15 +18,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
 // Register adds this feature to a daemon.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	cluster, here := d.Requests.Cluster, parts{d}
 	node := NewNode(d.File.Name, d.BootID)
 	node.Replica = cluster
@@ -69,8 +69,8 @@ func Register(d *feature.Daemon) {
 }
 
 // managerOf returns the functions through which the daemon uses Pacemaker.
-func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Maintenance, forecasts *forecaster) feature.Manager {
-	return feature.Manager{
+func managerOf(d *plugin.Daemon, node *Node, monitor *Monitor, maintenance *Maintenance, forecasts *forecaster) plugin.Manager {
+	return plugin.Manager{
 		Claims: node.Claims, Member: monitor.Member, Quorate: monitor.Quorate, Reading: monitor,
 		Adopt: func() { LinkDevices(d.File.RunDir, d.Log) },
 		Lead: func(ctx context.Context) {
@@ -110,7 +110,7 @@ func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Mai
 }
 
 // parts implements Services and Daemon.
-type parts struct{ d *feature.Daemon }
+type parts struct{ d *plugin.Daemon }
 
 func (p parts) Record(service core.ServiceName) (r release.Record, stopped bool, err error) {
 	r, err = release.Load(p.d.File.RunDir, service)

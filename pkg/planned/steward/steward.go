@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/power"
@@ -56,7 +56,7 @@ type Steward struct {
 	// Hypervisor runs virsh on this node. Without it the node does not check for VMs before it powers off.
 	Hypervisor libvirt.Exec
 	// Pacemaker is called only while Pacemaker manages the cluster.
-	Pacemaker func() feature.ManagerReading
+	Pacemaker func() plugin.ManagerReading
 
 	isRejectedBy func(context.Context, core.NodeName) bool
 	runsCommand  func() bool
@@ -67,7 +67,7 @@ type Steward struct {
 }
 
 // Register adds this feature to a daemon.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	runner := roll.NewRunner(d.File.RunDir, d.File.DataDir)
 	s := &Steward{
 		Server: d.Requests, Boot: d.BootID, Leads: d.Leads, View: d.View, AskCeph: d.AskCeph, PowerOn: d.Power.On, UPSes: upsd{d.Keys.Unseal},
@@ -75,7 +75,7 @@ func Register(d *feature.Daemon) {
 		Machine:              machine{Runner: runner, data: d.File.DataDir},
 	}
 	s.Hypervisor = libvirt.Here
-	s.Pacemaker = func() feature.ManagerReading { return d.Manager.Reading } // another feature sets it
+	s.Pacemaker = func() plugin.ManagerReading { return d.Manager.Reading } // another feature sets it
 	s.isRejectedBy = d.Peers.IsRejectedBy
 	s.runsCommand = runner.IsRunning
 	s.Handle()

@@ -51,7 +51,7 @@ type Config struct {
 	// Probe runs the service's probes in the clone's network once, without those that only warn.
 	Probe func(ctx context.Context, service core.ServiceSpec, clone CloneRun) error
 	// Faults returns the faults of the clone that its probes may not detect. Broken returns why a change has
-	// failed, if after contains a fault that before does not. See feature.Inspector.
+	// failed, if after contains a fault that before does not. See plugin.Inspector.
 	Broken func(before, after []string) string
 	Faults func(ctx context.Context, clone CloneRun) ([]string, error)
 	Log    *slog.Logger

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // workDomains is the work of any node: it reports the IDs of the VMs that its hypervisor runs.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // fakeRunuser gives host kvmN the VM N. A host whose name has a star refuses the login, "big" runs many VMs, and "hangs" waits

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // This file makes a planned move of the front-end wait for OpenNebula's operations, whose drivers stop with the front-end.

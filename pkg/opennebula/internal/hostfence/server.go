@@ -3,14 +3,14 @@
 package hostfence
 
 import (
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // Server fences hosts for the front-ends of one node.
@@ -29,7 +29,7 @@ func (s *Server) Handle() {
 }
 
 // Register adds the sockets of the host hook and the storage fences to a daemon.
-func (s *Server) Register(d *feature.Daemon) {
+func (s *Server) Register(d *plugin.Daemon) {
 	d.Loops = append(d.Loops, s.KeepStorageFences) // a node that is cut off may never get a current State
 	d.Impact = s.ImpactOf
 	sockets := &hostSockets{

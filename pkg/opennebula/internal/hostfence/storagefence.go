@@ -7,12 +7,12 @@ import (
 	"maps"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // This file connects package storagefence with the daemon, and checks for signs of life outside of Ceph.

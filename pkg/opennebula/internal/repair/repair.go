@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
@@ -20,7 +21,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // workReconcile is the work of a holder that repairs OpenNebula.

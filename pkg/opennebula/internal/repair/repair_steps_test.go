@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -17,7 +18,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
 	onecloud "github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
-	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
 func TestRepairReadsTheBMCOfAProvenNode(t *testing.T) {

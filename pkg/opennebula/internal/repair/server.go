@@ -2,11 +2,11 @@
 package repair
 
 import (
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/hostfence"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // Server repairs the front-ends of one node.

@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // Root in the container controls what the program prints, and each report of the node includes that output.
@@ -135,7 +135,7 @@ func (s *Server) recordDrivers(ctx context.Context, service core.ServiceName, fa
 // workDrivers is the work by which a holder checks for OpenNebula drivers that can't start.
 const workDrivers = "opennebula-drivers"
 
-// FaultsOf implements feature.Inspector. It returns the drivers that can't start in a front-end. known is false for another
+// FaultsOf implements plugin.Inspector. It returns the drivers that can't start in a front-end. known is false for another
 // service, and if its holder does not say.
 func (s *Server) FaultsOf(ctx context.Context, c requests.Caller, service core.ServiceName) (failed []string, known bool) {
 	state := s.Cluster.State()
@@ -153,10 +153,10 @@ func (s *Server) driversHere(ctx context.Context, _ string, service core.Service
 	return FailedDrivers(ctx, s.ExecIn(service))
 }
 
-// Faults implements feature.Inspector. With the fast start, oned responds even if a driver fails.
+// Faults implements plugin.Inspector. With the fast start, oned responds even if a driver fails.
 func (*Server) Faults(ctx context.Context, exec container.Exec) ([]string, error) {
 	return FailedDrivers(ctx, exec)
 }
 
-// Broken implements feature.Inspector.
+// Broken implements plugin.Inspector.
 func (*Server) Broken(before, after []string) string { return driver.Broken(before, after) }

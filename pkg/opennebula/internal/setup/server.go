@@ -7,12 +7,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
@@ -40,7 +40,7 @@ func (s *Server) Handle() {
 }
 
 // Register adds the watches, and the checks of `keepone doctor`, to a daemon.
-func (s *Server) Register(d *feature.Daemon) {
+func (s *Server) Register(d *plugin.Daemon) {
 	drivers := DriverWatch{record: s.recordDrivers}
 	watchDrivers := func(ctx context.Context) { drivers.Run(ctx, d.BootID, s.Cluster.Watch, s.ExecIn) }
 	allowReading := func(ctx context.Context, pools []string) (bool, error) {

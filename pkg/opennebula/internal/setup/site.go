@@ -6,12 +6,12 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/siteconfig"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // This file connects package siteconfig to the setup and to `keepone doctor`.

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
@@ -18,8 +20,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -43,7 +43,7 @@ type protectionServer struct {
 }
 
 // Register adds the restart of VMs, and the readings of their protection, to a daemon.
-func (s *Server) Register(d *feature.Daemon) {
+func (s *Server) Register(d *plugin.Daemon) {
 	d.WhenCurrent(s.KeepRestarting, s.keepFilesCurrent)
 	p := s.newProtectionServer(d.Survey, s.IsPlanActive)
 	requests.Handle(s.Server, opennebula.MethodProtection, rpc.AccessRead, p.list)

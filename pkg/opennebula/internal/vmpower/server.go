@@ -3,11 +3,11 @@
 package vmpower
 
 import (
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/hostfence"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // Server starts and stops the VMs of the front-ends of one node.

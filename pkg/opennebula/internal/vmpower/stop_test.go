@@ -13,13 +13,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access/accesstest"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
 // stopRig has the hosts n1, which is lost, n2, n3 and kvm1. n2 leads, and runs the front-end.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -12,7 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // This file and switch_start.go switch VMs by OpenNebula's drivers, for a roll, and for a leader in a cluster of level 15.

@@ -14,13 +14,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
@@ -57,7 +57,7 @@ type Controller struct {
 	// IsRejectedBy reports whether another node runs, and does not accept this one as a member. It may be nil.
 	IsRejectedBy func(context.Context, core.NodeName) bool
 	// Pacemaker is called only while Pacemaker manages the cluster.
-	Pacemaker func() feature.ManagerReading
+	Pacemaker func() plugin.ManagerReading
 	// RunsCommand reports whether the command of a roll runs on this node. It may be nil.
 	RunsCommand func() bool
 

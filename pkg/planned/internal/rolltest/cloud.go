@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // VM is a virtual machine of the front-end. Its ID is its index in Cluster.VMs.

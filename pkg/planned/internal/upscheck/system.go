@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
@@ -21,7 +21,7 @@ const keepAliveInterval = 2 * time.Second
 const keepAliveTimeout = 15 * time.Second
 
 // Register adds the checks and the logins to a daemon.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	c := &Checker{Server: d.Requests, Upsd: Network{Unseal: d.Keys.Unseal}, RunsUpsmon: func() bool { return RunsUpsmon(os.DirFS("/proc")) }}
 	c.Handle()
 	d.Own = append(d.Own, c.AddOwn)

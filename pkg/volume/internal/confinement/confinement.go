@@ -15,12 +15,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/apparmor"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
@@ -52,7 +52,7 @@ type Result struct {
 }
 
 // Register adds the preparation and its check to a daemon.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	state := func() core.State { return d.Requests.Cluster.State() }
 	k := &keeper{
 		enabled: apparmor.Local().Enabled, findParser: apparmor.FindParser, log: d.Log,

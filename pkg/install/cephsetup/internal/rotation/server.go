@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
@@ -48,7 +48,7 @@ type server struct {
 }
 
 // Register adds the rotation to keeponed.
-func Register(d *feature.Daemon) {
+func Register(d *plugin.Daemon) {
 	n := &node{
 		name: d.File.Name, nodeFile: d.File.Path, runDir: d.File.RunDir, saved: d.File.Ceph.User,
 		user: d.CephUser, cluster: d.Requests.Cluster, unseal: d.Keys.Unseal, checks: realChecks(d.Helpers, d.Ceph), log: d.Log,

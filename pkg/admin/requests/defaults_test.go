@@ -4,10 +4,10 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
 const twoServices = `cluster = "c"

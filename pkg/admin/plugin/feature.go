@@ -1,8 +1,8 @@
-// Package feature is the interface through which a feature plugs into keeponed. A feature has a function
+// Package plugin is the interface through which a feature plugs into keeponed. A feature has a function
 // Register(*Daemon), which cmd/keeponed/app/features.go lists. That function takes what it needs from the Daemon,
 // and adds the feature's requests, work for holders, loops and checks. What a feature adds to a status is a
 // status.Feature, because the command line and the web page need that too.
-package feature
+package plugin
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"net/netip"
 
+	"github.com/keepone-ha/keepone/pkg/admin/poweron"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
@@ -19,8 +21,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/operate/power"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
@@ -69,7 +69,7 @@ type Cluster struct {
 	Requests *requests.Server // provides State, and registers a feature's methods and work
 	Local    *rpc.Local       // for methods that must not wait until State is current
 	Peers    *rpc.Node        // for methods of the node protocol
-	Power    *power.Switch
+	Power    *poweron.Switch
 	Views    []status.Feature // of all features
 
 	Leads        func() bool                // this node is the leader, and has everything that earlier leaders committed

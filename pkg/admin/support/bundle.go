@@ -15,10 +15,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // Method returns one part of one node, on the local socket and between the nodes: Request → []byte.

@@ -1,4 +1,4 @@
-package power
+package poweron
 
 import (
 	"context"
@@ -8,13 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
-	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
 // leaderless is a cluster without a quorum.

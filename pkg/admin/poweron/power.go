@@ -1,6 +1,6 @@
-// Package power reads the power state of machines and powers them on, for operators, drills and fence_keepone. It
+// Package poweron reads the power state of machines and powers them on, for operators, drills and fence_keepone. It
 // never powers off a running machine: only a fence does that.
-package power
+package poweron
 
 import (
 	"context"

@@ -1,5 +1,5 @@
 // Package server is the part of a support bundle in keeponed, which the command line must not link.
-package server
+package support
 
 import (
 	"context"
@@ -10,30 +10,29 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/cmd/internal/support"
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // Register lets root on any node read the parts of all nodes. That needs neither a leader nor the newest State.
-func Register(d *feature.Daemon) {
-	self := support.Node{Keepone: filepath.Join(d.Programs, "keepone"), RunDir: d.File.RunDir, Log: os.Stderr}
+func Register(d *plugin.Daemon) {
+	self := Node{Keepone: filepath.Join(d.Programs, "keepone"), RunDir: d.File.RunDir, Log: os.Stderr}
 	self.TimeBMCs = func(ctx context.Context) string { return bmcTimesText(d.TimeBMCs(ctx)) }
-	d.Peers.Handle(support.Method, func(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
-		var request support.Request
+	d.Peers.Handle(Method, func(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
+		var request Request
 		if err := format1.Unmarshal(body, &request); err != nil {
 			return nil, rpc.Refuse("read request: %v", err)
 		}
 		return self.Read(ctx, request.Part)
 	})
-	d.Local.Handle(support.Method, rpc.AccessChange, rpc.Typed(func(ctx context.Context, _ rpc.Caller, request support.Request, _ func(any) error) (any, error) {
-		ctx, cancel := context.WithTimeout(ctx, support.CallTimeout)
+	d.Local.Handle(Method, rpc.AccessChange, rpc.Typed(func(ctx context.Context, _ rpc.Caller, request Request, _ func(any) error) (any, error) {
+		ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 		defer cancel()
 		var text []byte
-		err := d.Peers.Call(ctx, request.Node, support.Method, request, &text)
+		err := d.Peers.Call(ctx, request.Node, Method, request, &text)
 		return text, err
 	}))
 }

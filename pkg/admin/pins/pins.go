@@ -10,14 +10,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/fenceagent"
-	"github.com/keepone-ha/keepone/pkg/operate/feature"
-	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // pinTable contains the pins by fenceagent.PinName.
@@ -38,7 +38,7 @@ type keeper struct {
 }
 
 // Register loads the pins of a daemon, and keeps them up to date. recheck is called after a pin was replaced.
-func Register(d *feature.Daemon, pins *fenceagent.Pins, recheck func(context.Context)) {
+func Register(d *plugin.Daemon, pins *fenceagent.Pins, recheck func(context.Context)) {
 	k := newKeeper(d.Requests, pins, d.File.DataDir, recheck)
 	requests.Handle(d.Requests, api.MethodAcceptCertificate, rpc.AccessChange, k.accept)
 	d.Own = append(d.Own, k.addChanged)
