@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
-	"github.com/keepone-ha/keepone/pkg/notify/notifier"
+	"github.com/keepone-ha/keepone/pkg/notify"
 )
 
 // InitOptions are the options of `keepone init`.
@@ -147,8 +147,8 @@ func checkTargets(ctx context.Context, c *console.Console, path string, spec cor
 		if strings.HasPrefix(target.URL, config.SealedPrefix) {
 			continue
 		}
-		err := notifier.Installed().Check(ctx, target.Name, target.URL)
-		if errors.Is(err, notifier.ErrMissing) {
+		err := notify.Installed().Check(ctx, target.Name, target.URL)
+		if errors.Is(err, notify.ErrMissing) {
 			c.Notice("The URLs of [[notify]] are not checked, because keepone-notify is not installed here. `keepone config apply` checks them on a node.")
 			return nil
 		}

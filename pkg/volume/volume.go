@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
+	"github.com/keepone-ha/keepone/pkg/volume/confinement"
 )
 
 // Server executes this feature's requests and work on one node.

@@ -34,7 +34,7 @@ var readOtherText = map[string]string{
 	"pkg/opennebula/repairs.go":         "a command line",
 
 	"pkg/pacemaker/ocf/node/attributes.go":       "the output of attrd_updater",
-	"pkg/volume/internal/source/unpack.go":       "the output of tar and cp",
+	"pkg/volume/source/unpack.go":       "the output of tar and cp",
 	"pkg/opennebula/internal/vmfiles/vmfiles.go": "the line protocol of keepone-host vm-files",
 }
 

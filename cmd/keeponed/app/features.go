@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/probe"
-	"github.com/keepone-ha/keepone/pkg/notify/sender"
+	notifydaemon "github.com/keepone-ha/keepone/pkg/notify/daemon"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
@@ -29,7 +29,7 @@ var registered = []func(*plugin.Daemon){
 	frontend.Register,
 	volume.Register,
 	daemon.Register,
-	sender.Register,
+	notifydaemon.Register,
 	web.Register,
 	availability.Register,
 	steward.Register,

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/scheduler"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 

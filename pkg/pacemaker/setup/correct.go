@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/cibxml"
 )
 
 const correctCommand = "`keepone pacemaker setup --correct | cibadmin --replace --scope resources --xml-pipe`"

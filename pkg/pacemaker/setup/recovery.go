@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/scheduler"
 )
 
 // CheckRecovery lists the settings of a CIB that keep Pacemaker from starting, monitoring or recovering a service. It asks

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/debian"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
+	"github.com/keepone-ha/keepone/pkg/volume/confinement"
 )
 
 // runAppArmor executes a confinement.Job. It stops when the daemon closes its input.

@@ -22,7 +22,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 	"github.com/keepone-ha/keepone/pkg/volume"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
 )
 
 // localTimeout is the timeout for the flush of the copy to the node's disk, which may have a fifth of the node's memory to write.

@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 	"github.com/keepone-ha/keepone/pkg/volume"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
 )
 
 // leaveTimeout is how long the last client of an adoption may take to unmount before it is cut off.

@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
 	"github.com/keepone-ha/keepone/pkg/storage/imagefs"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
 )
 
 // discardAfter is how long a job that has failed or was canceled writes back. Nobody needs the rest of its data.

@@ -31,9 +31,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 	"github.com/keepone-ha/keepone/pkg/volume"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/progress"
-	"github.com/keepone-ha/keepone/pkg/volume/internal/source"
+	"github.com/keepone-ha/keepone/pkg/volume/confinement"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
+	"github.com/keepone-ha/keepone/pkg/volume/source"
 )
 
 // Helpers maps NAME in `keeponed helper NAME` to the helper process.

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/corosync"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/scheduler"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/scheduler"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
 )
 

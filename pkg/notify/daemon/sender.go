@@ -1,6 +1,6 @@
-// Package sender is the part of package notify that runs in keeponed. It sends the messages while this
+// Package daemon is the part of package notify that runs in keeponed. It sends the messages while this
 // node is the leader, calls heartbeat_url, and serves `keepone notify test`.
-package sender
+package daemon
 
 import (
 	"context"
@@ -14,14 +14,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/notify/internal/alerts"
-	"github.com/keepone-ha/keepone/pkg/notify/notifier"
 )
 
 // Register adds this feature to a daemon.
 func Register(d *plugin.Daemon) {
 	t := targets{
-		Program: notifier.In(d.Programs), unseal: d.Keys.Unseal,
+		Program: notify.In(d.Programs), unseal: d.Keys.Unseal,
 		test: func() notify.Message {
 			return notify.Test(d.Requests.Cluster.State().Spec.Cluster, d.File.Name, time.Now())
 		},
@@ -36,7 +34,7 @@ func Register(d *plugin.Daemon) {
 	t.sent = messages.Retry
 	server{d.Requests, t}.handle()
 	d.Own = append(d.Own, messages.AddOwn)
-	recorder := &alerts.Recorder{Cluster: d.Requests.Cluster, Leads: d.Leads, Facts: d.Requests.Facts, Features: d.Views, Log: d.Log}
+	recorder := &Recorder{Cluster: d.Requests.Cluster, Leads: d.Leads, Facts: d.Requests.Facts, Features: d.Views, Log: d.Log}
 	d.WhenCurrent(messages.Run, recorder.Run)
 }
 
@@ -54,7 +52,7 @@ func (m member) Propose(ctx context.Context, command core.Command) (core.Outcome
 
 // targets starts keepone-notify for each message. It implements tester.
 type targets struct {
-	notifier.Program
+	notify.Program
 	unseal func(string) (string, error)
 	test   func() notify.Message
 	sent   func(target string) // called after a test message

@@ -1,5 +1,5 @@
 // Package alerts adds an event to the history when the finding of a status.Alert has lasted, and when it is over.
-package alerts
+package daemon
 
 import (
 	"cmp"

@@ -1,6 +1,6 @@
 // Package notifier runs keepone-notify, which sends notifications and checks the URLs of their
 // targets.
-package notifier
+package notify
 
 import (
 	"bytes"
@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/program"
-	"github.com/keepone-ha/keepone/pkg/notify"
 )
 
 const (
@@ -42,17 +41,17 @@ func Installed() Program {
 func In(dir string) Program { return Program(filepath.Join(dir, name)) }
 
 // Send returns once the target has accepted the message.
-func (p Program) Send(ctx context.Context, target string, order notify.Order) error {
+func (p Program) Send(ctx context.Context, target string, order Order) error {
 	return p.run(ctx, "send", target, order)
 }
 
 // Check returns an error if the URL can't be that of a target. It makes no connection.
 func (p Program) Check(ctx context.Context, target, url string) error {
-	return p.run(ctx, "check", target, notify.Order{URL: url})
+	return p.run(ctx, "check", target, Order{URL: url})
 }
 
 // run starts keepone-notify. No error contains its output, which may contain secrets after a crash.
-func (p Program) run(ctx context.Context, verb, target string, order notify.Order) error {
+func (p Program) run(ctx context.Context, verb, target string, order Order) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	text, err := json.Marshal(order)
@@ -72,7 +71,7 @@ func (p Program) run(ctx context.Context, verb, target string, order notify.Orde
 	case err != nil:
 		return fmt.Errorf("%s can't be started on this node", name)
 	}
-	var outcome notify.Outcome
+	var outcome Outcome
 	if err := json.Unmarshal(out.Bytes(), &outcome); err != nil {
 		return fmt.Errorf("%s returned no result", name)
 	}

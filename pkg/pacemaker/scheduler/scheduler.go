@@ -18,7 +18,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/cibxml"
 )
 
 // Scheduler runs Pacemaker's scheduler on copies of a CIB.

@@ -1,4 +1,4 @@
-package sender
+package daemon
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package notifier
+package notify
 
 import (
 	"os"
@@ -6,14 +6,13 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/notify"
 )
 
 // TestSend: keepone-notify gets its order through standard input only, and no error has its output,
 // which may have secrets after a crash.
 func TestSend(t *testing.T) {
 	program := In(t.TempDir())
-	order := notify.Order{URL: "ntfy://:secret@example.org/alarms", Title: "one", Severity: core.SeverityWarning, Event: 7}
+	order := Order{URL: "ntfy://:secret@example.org/alarms", Title: "one", Severity: core.SeverityWarning, Event: 7}
 	for _, c := range []struct{ name, script, want string }{
 		{"missing", "", "is missing: reinstall the keepone package"},
 		{"refused", `cat > /dev/null; echo '{"error":"connection refused"}'`, "connection refused"},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
-	"github.com/keepone-ha/keepone/pkg/pacemaker/internal/cibxml"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/cibxml"
 )
 
 // Check returns what keeps a configuration from starting, monitoring and recovering the services. It ignores the present
