@@ -14,12 +14,12 @@ import (
 	"syscall"
 	"text/tabwriter"
 
-	"github.com/keepone-ha/keepone/cmd/keepone-host/internal/vmfiles"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmfiles/store"
 )
 
 const usage = `Usage: keepone-host fence [HOST]   fence a host, and wait until it is proven off
@@ -76,7 +76,7 @@ func run(ctx context.Context, dir string, args []string, in io.Reader, out io.Wr
 		return nil
 	}
 	if len(args) > 0 && args[0] == "vm-files" {
-		return runForVMFiles(ctx, vmfiles.Store{Dir: vmfiles.Dir}, vmfiles.OverSSH, args[1:], in, out)
+		return runForVMFiles(ctx, store.Store{Dir: store.Dir}, store.OverSSH, args[1:], in, out)
 	}
 	request, err := parse(args, in)
 	if err != nil {

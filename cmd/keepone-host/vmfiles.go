@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keepone-ha/keepone/cmd/keepone-host/internal/vmfiles"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmfiles/store"
 )
 
 // runForVMFiles carries out a command that keeponed runs. It reads the IDs of VMs from standard input.
@@ -16,7 +16,7 @@ import (
 //	renew HOST  prints "ID ok" or "ID failed CAUSE" for each of the VMs that runs on the host
 //	put HOST    writes the copies of the VMs to the host
 //	keep        removes the copies of all other VMs
-func runForVMFiles(ctx context.Context, store vmfiles.Store, reach func(string) vmfiles.Host, args []string, in io.Reader, out io.Writer) error {
+func runForVMFiles(ctx context.Context, store store.Store, reach func(string) store.Host, args []string, in io.Reader, out io.Writer) error {
 	vms, err := readIDs(in)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func runForVMFiles(ctx context.Context, store vmfiles.Store, reach func(string) 
 }
 
 // listCopies leaves out a VM whose manifest can't be read, because its copy can't be used.
-func listCopies(store vmfiles.Store, vms []int, out io.Writer) {
+func listCopies(store store.Store, vms []int, out io.Writer) {
 	for _, vm := range vms {
 		files, _ := store.Files(vm)
 		words := []string{strconv.Itoa(vm)}

@@ -11,20 +11,20 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/cmd/keepone-host/internal/vmfiles"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmfiles/store"
 )
 
 // filesHost is a KVM host on this machine. Its virsh prints the files "domains" and "names".
 type filesHost struct {
 	t         *testing.T
 	dir       string
-	store     vmfiles.Store
+	store     store.Store
 	afterRead string // a command that runs when a file has been read
 	reads     int
 }
 
 func newFilesHost(t *testing.T) *filesHost {
-	h := &filesHost{t: t, dir: t.TempDir(), store: vmfiles.Store{Dir: filepath.Join(t.TempDir(), "copies")}}
+	h := &filesHost{t: t, dir: t.TempDir(), store: store.Store{Dir: filepath.Join(t.TempDir(), "copies")}}
 	h.write("virsh", "#!/bin/sh\ncase $* in *dumpxml*) cat "+h.dir+"/domains;; *) cat "+h.dir+"/names;; esac\n")
 	h.write("names", "")
 	return h
@@ -41,7 +41,7 @@ func (h *filesHost) runs(vm int, os string) {
 	h.write("domains", fmt.Sprintf("<domain type='kvm' id='1'>\n  <name>one-%d</name>\n  <os>\n    %s\n  </os>\n  <devices>\n  </devices>\n</domain>\n", vm, os))
 }
 
-func (h *filesHost) reach(string) vmfiles.Host {
+func (h *filesHost) reach(string) store.Host {
 	return func(ctx context.Context, script string, in io.Reader, out io.Writer) error {
 		if strings.Contains(script, `cat "$1"`) {
 			h.reads++

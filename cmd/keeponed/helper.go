@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	"github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	"github.com/keepone-ha/keepone/pkg/volume/jobs"
 )
 
@@ -33,8 +33,8 @@ var helperSets = []map[string]helper.Helper{
 	{activate.ReadAheadHelper: {Run: activate.HelpReadAhead}},
 	{"restore-monitors": {Run: helperRestoreMonitors}},
 	jobs.Helpers,
-	{frontend.LocksHelper: {Run: helper.WithoutArguments(helperLocks)}},
-	{frontend.FenceHelper: {Run: helper.WithoutArguments(helperStorageFence)}},
+	{daemon.LocksHelper: {Run: helper.WithoutArguments(helperLocks)}},
+	{daemon.FenceHelper: {Run: helper.WithoutArguments(helperStorageFence)}},
 }
 
 // runHelper runs one of the helper processes, which call Ceph and LXC for the daemon, so that the

@@ -11,13 +11,13 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	"github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 )
 
-// helperStorageFence executes one frontend.FenceJob. The daemon kills it if it hangs.
+// helperStorageFence executes one daemon.FenceJob. The daemon kills it if it hangs.
 func helperStorageFence(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-	var job frontend.FenceJob
+	var job daemon.FenceJob
 	if err := helper.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
 		return err
 	}
@@ -31,24 +31,24 @@ func helperStorageFence(ctx context.Context, stdin io.Reader, stdout io.Writer) 
 }
 
 // doFenceJob leaves its connection open, because the process exits afterwards.
-func doFenceJob(ctx context.Context, job frontend.FenceJob) (done frontend.FenceDone, err error) {
+func doFenceJob(ctx context.Context, job daemon.FenceJob) (done daemon.FenceDone, err error) {
 	conn, err := rbd.Control(job.Ceph)
 	if err != nil {
 		return done, err
 	}
 	defer conn.FollowMaps()() // the lost host may have had an OSD
 	switch job.Action {
-	case frontend.FenceListMonitors:
+	case daemon.FenceListMonitors:
 		done.Addresses, err = conn.MonitorAddresses()
-	case frontend.FenceCheckPermissions:
+	case daemon.FenceCheckPermissions:
 		err = checkFencePermissions(conn, job.Pools)
-	case frontend.FenceListClients, frontend.FencePingClients:
-		done.Clients, err = conn.ImageClients(job.Images, job.Action == frontend.FencePingClients)
-	case frontend.FenceBlock:
+	case daemon.FenceListClients, daemon.FencePingClients:
+		done.Clients, err = conn.ImageClients(job.Images, job.Action == daemon.FencePingClients)
+	case daemon.FenceBlock:
 		err = conn.BlockHost(ctx, job.HostBlock)
-	case frontend.FenceListBlocked:
+	case daemon.FenceListBlocked:
 		done.Addresses, err = conn.BlockedHosts(job.Addresses)
-	case frontend.FenceUnblock:
+	case daemon.FenceUnblock:
 		err = conn.UnblockHost(ctx, job.Addresses)
 	default:
 		err = fmt.Errorf("unknown action %q", job.Action)

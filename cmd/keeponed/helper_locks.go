@@ -13,17 +13,17 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	"github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 )
 
-// helperLocks executes one frontend.LocksJob. The daemon kills it if it hangs.
+// helperLocks executes one daemon.LocksJob. The daemon kills it if it hangs.
 func helperLocks(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-	var job frontend.LocksJob
+	var job daemon.LocksJob
 	if err := helper.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
 		return err
 	}
-	done := frontend.LocksDone{Owners: map[string][]string{}}
+	done := daemon.LocksDone{Owners: map[string][]string{}}
 	if err := doLocksJob(ctx, job, done.Owners); err != nil {
 		done.Failure = fault.AsFailure(err)
 	}
@@ -32,7 +32,7 @@ func helperLocks(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 
 // doLocksJob continues after an image that it can't read, and returns the first error. The connection closes when
 // the process exits.
-func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]string) (failed error) {
+func doLocksJob(ctx context.Context, job daemon.LocksJob, owners map[string][]string) (failed error) {
 	conn, err := rbd.Control(job.Ceph)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]
 }
 
 // listLocks adds the clients of one machine's VMs to owners.
-func listLocks(ctx context.Context, conn *rbd.Conn, job frontend.LocksJob, owners map[string][]string) error {
+func listLocks(ctx context.Context, conn *rbd.Conn, job daemon.LocksJob, owners map[string][]string) error {
 	for _, pool := range job.Pools {
 		found, err := conn.GuestLocksAt(ctx, pool, job.ListAt)
 		if err != nil && !fault.HasCode(err, fault.CodeImageMissing) { // that pool is in another Ceph cluster
@@ -66,7 +66,7 @@ func listLocks(ctx context.Context, conn *rbd.Conn, job frontend.LocksJob, owner
 }
 
 // cutOffMachine blocklists the clients of one machine's VMs, and then adds them to owners.
-func cutOffMachine(ctx context.Context, conn *rbd.Conn, job frontend.LocksJob, owners map[string][]string) error {
+func cutOffMachine(ctx context.Context, conn *rbd.Conn, job daemon.LocksJob, owners map[string][]string) error {
 	all := map[string][]string{}
 	var clients []string
 	for _, pool := range job.Pools {

@@ -114,10 +114,10 @@ func TestScopeIsSafetyCode(t *testing.T) {
 func TestOwnTestsComeFirstAndSimulationsLast(t *testing.T) {
 	const dir = "pkg/opennebula/restart"
 	packages := []goPackage{{dir: "pkg/core", testsUse: map[string]bool{"pkg/core": true}}}
-	for _, user := range []string{"cmd/keepone", "pkg/opennebula/frontend", dir, "test/sim", "test/scenario", "test/vmlab"} {
+	for _, user := range []string{"cmd/keepone", "pkg/opennebula/daemon", dir, "test/sim", "test/scenario", "test/vmlab"} {
 		packages = append(packages, goPackage{dir: user, testsUse: map[string]bool{dir: true}})
 	}
-	want := []string{dir, "pkg/opennebula/frontend", "cmd/keepone", "test/vmlab", "test/scenario", "test/sim"}
+	want := []string{dir, "pkg/opennebula/daemon", "cmd/keepone", "test/vmlab", "test/scenario", "test/sim"}
 	if got := testsFor(dir, packages); !slices.Equal(got, want) {
 		t.Errorf("got %v, expected %v", got, want)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
@@ -59,7 +59,7 @@ type daemon struct {
 	newer         chan struct{} // closed when there is a newer State; nil: nothing waits for it
 	helpers       program       // its helper processes also run while it hangs, and end with it
 	requests      *requests.Server
-	frontEnd      *frontend.Server
+	frontEnd      *opennebuladaemon.Server
 	commands      map[core.ServiceName]bool // of operators that run in containers here
 	current       chan struct{}             // closed once the daemon has caught up
 	duties                                  // for Pacemaker

@@ -18,7 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
@@ -248,7 +248,7 @@ func (c *cloud) heartbeat(h *node) {
 }
 
 // guests returns what a daemon needs to restart VMs.
-func (d *daemon) guests() frontend.Guests {
+func (d *daemon) guests() opennebuladaemon.Guests {
 	c := d.n.w.cloud
 	cloud := func(core.ServiceName) (restart.Cloud, error) {
 		if c == nil { // a front-end without VMs
@@ -256,7 +256,7 @@ func (d *daemon) guests() frontend.Guests {
 		}
 		return onedOf{c, d}, nil
 	}
-	return frontend.Guests{
+	return opennebuladaemon.Guests{
 		Cloud:        cloud,
 		ListDomains:  func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
 		ListCrashes:  d.listCrashes,
@@ -410,7 +410,7 @@ func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int,
 	return 0, output
 }
 
-// guestLocks implements frontend.Locks.
+// guestLocks implements daemon.Locks.
 type guestLocks struct {
 	c *cloud
 	d *daemon

@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 )
 
 // KVM hosts that do not run keepone have a BMC, and nothing else that keepone can reach. Service one is
@@ -89,8 +89,8 @@ func (c *checks) spares(n *node) {
 }
 
 // frontEnds reaches the OpenNebula that runs on a node.
-func (d *daemon) frontEnds() frontend.FrontEnds {
-	return frontend.FrontEnds{
+func (d *daemon) frontEnds() opennebuladaemon.FrontEnds {
+	return opennebuladaemon.FrontEnds{
 		Client: func(core.ServiceSpec, core.ProbeSpec) (*oned.Client, error) {
 			return oned.New(oned.Options{Host: serviceAddr(0), User: "oneadmin", Password: "x", Dial: d.dialOned}), nil
 		},

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -33,7 +33,7 @@ func (d *daemon) newRequests() *requests.Server {
 		Go:    func(f func(context.Context)) { d.run(func(p *process) { f(p.ctx(p.within(0))) }) },
 		Call:  d.callMember,
 	}
-	d.frontEnd = &frontend.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.devices.power.IsOff, ListVMs: d.listVMs, Guests: d.guests()}
+	d.frontEnd = &opennebuladaemon.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.devices.power.IsOff, ListVMs: d.listVMs, Guests: d.guests()}
 	d.frontEnd.HasPlan = planned.IsActive
 	d.frontEnd.Handle()
 	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, OnBattery: planned.UPSesOnBattery, Jobs: volume.Jobs{

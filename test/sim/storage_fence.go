@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 )
 
 // The product's own code cuts a silent host off from Ceph, and releases it.
@@ -29,15 +29,15 @@ type hostFence struct {
 }
 
 // storageFences returns what a daemon needs for storage fences.
-func (d *daemon) storageFences() frontend.StorageFences {
+func (d *daemon) storageFences() opennebuladaemon.StorageFences {
 	c := d.n.w.cloud
 	if c == nil {
-		return frontend.StorageFences{}
+		return opennebuladaemon.StorageFences{}
 	}
-	return frontend.StorageFences{
+	return opennebuladaemon.StorageFences{
 		Ceph:  fenceCeph{c, d.n},
 		Local: fencedHost{c: c, h: c.hosts[d.n.id]},
-		Remote: func(_ core.ServiceName, name string) frontend.FencedHost {
+		Remote: func(_ core.ServiceName, name string) opennebuladaemon.FencedHost {
 			return fencedHost{c: c, h: c.hosts[c.w.names[core.NodeName(name)].id], from: d.n}
 		},
 	}

@@ -20,7 +20,7 @@ const (
 	longestRetransmit = 8 * time.Second
 )
 
-// fencedHost implements frontend.FencedHost.
+// fencedHost implements daemon.FencedHost.
 type fencedHost struct {
 	c    *cloud
 	h    *cloudHost

@@ -35,7 +35,7 @@ var readOtherText = map[string]string{
 
 	"pkg/pacemaker/ocf/node/attributes.go":       "the output of attrd_updater",
 	"pkg/volume/source/unpack.go":       "the output of tar and cp",
-	"pkg/opennebula/internal/vmfiles/vmfiles.go": "the line protocol of keepone-host vm-files",
+	"pkg/opennebula/vmfiles/vmfiles.go": "the line protocol of keepone-host vm-files",
 }
 
 // words matches a part of a sentence: a word beside a space, or the end of a sentence.

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/probe"
 	notifydaemon "github.com/keepone-ha/keepone/pkg/notify/daemon"
-	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
@@ -26,7 +26,7 @@ import (
 
 // registered lists the features in the order in which they register. No other file of this package names a feature.
 var registered = []func(*plugin.Daemon){
-	frontend.Register,
+	opennebuladaemon.Register,
 	volume.Register,
 	daemon.Register,
 	notifydaemon.Register,

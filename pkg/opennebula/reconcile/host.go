@@ -8,16 +8,16 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // host is a host of OpenNebula with what keepone knows of it.
 type host struct {
 	oned.Host
 	f       Facts
-	machine core.NodeName // empty: no node or [[host]] has its name
-	power   power.State   // Up, Off or Unknown
-	silent  bool          // keepone may fence it
+	machine core.NodeName   // empty: no node or [[host]] has its name
+	power   hoststate.State // Up, Off or Unknown
+	silent  bool            // keepone may fence it
 	// downSince is when the host was last proven off or booted. No VM that was started before it runs
 	// there any more. Zero: not known.
 	downSince time.Time
@@ -35,7 +35,7 @@ func (f Facts) host(h oned.Host) host {
 	if !known {
 		return all
 	}
-	m, hasHeartbeats := power.Of(&f.State, f.View, name, f.Now)
+	m, hasHeartbeats := hoststate.Of(&f.State, f.View, name, f.Now)
 	all.machine, all.downSince = name, f.lastDown(m)
 	if hasHeartbeats {
 		all.power, all.silent = all.heartbeatPower(m)
@@ -46,33 +46,33 @@ func (f Facts) host(h oned.Host) host {
 }
 
 // heartbeatPower returns the power of a node or a host with a guard, and whether it is silent without a proof.
-func (h host) heartbeatPower(m power.Machine) (is power.State, silent bool) {
+func (h host) heartbeatPower(m hoststate.Machine) (is hoststate.State, silent bool) {
 	stillOff, wasRead := h.f.Off[m.Name]
 	switch {
-	case m.State == power.Off && wasRead && !stillOff: // I3: it may have been powered on after the fence
-		return power.Unknown, false
-	case m.State == power.Silent && m.IsNode:
+	case m.State == hoststate.Off && wasRead && !stillOff: // I3: it may have been powered on after the fence
+		return hoststate.Unknown, false
+	case m.State == hoststate.Silent && m.IsNode:
 		state := h.f.State.Nodes[m.Name].State
 		isDown := h.f.View.Nodes[m.Name].Live == core.LiveDown && (state == core.NodeDown || state == core.NodeFenced)
-		return power.Unknown, isDown
-	case m.State == power.Silent:
-		return power.Unknown, h.f.View.Hosts[m.Name].Live == core.LiveDown && !h.heardLately()
+		return hoststate.Unknown, isDown
+	case m.State == hoststate.Silent:
+		return hoststate.Unknown, h.f.View.Hosts[m.Name].Live == core.LiveDown && !h.heardLately()
 	}
 	return m.State, false
 }
 
 // outsidePower returns the power of a host without a guard, and whether OpenNebula has lost it.
-func (h host) outsidePower() (is power.State, silent bool) {
+func (h host) outsidePower() (is hoststate.State, silent bool) {
 	_, fenced := h.f.State.FencedHost(h.machine)
 	switch {
 	case fenced && h.f.Off[h.machine]: // I3: it may have been powered on after the fence
-		return power.Off, false
+		return hoststate.Off, false
 	case h.lost():
-		return power.Unknown, h.f.settled(h.f.Started) && !h.heardLately()
+		return hoststate.Unknown, h.f.settled(h.f.Started) && !h.heardLately()
 	case h.State == oned.HostMonitored || h.State == oned.HostDisabled:
-		return power.Up, false
+		return hoststate.Up, false
 	}
-	return power.Unknown, false
+	return hoststate.Unknown, false
 }
 
 // lost reports whether OpenNebula's monitoring of the host has failed. A disabled host keeps its state
@@ -89,7 +89,7 @@ func (h host) lost() bool {
 func (h host) heardLately() bool { return h.f.Reach.since(h.ID, min(heardLately, h.f.Settle)) }
 
 // lastDown returns when a machine was last proven off or booted. Below level 14 only the history has that.
-func (f Facts) lastDown(m power.Machine) time.Time {
+func (f Facts) lastDown(m hoststate.Machine) time.Time {
 	name, down := m.Name, m.Down
 	proofWasWrong := f.State.Refutation(f.View, name) == core.RefutedByHeartbeat // I3: its VMs have kept running
 	if !proofWasWrong {
@@ -102,7 +102,7 @@ func (f Facts) lastDown(m power.Machine) time.Time {
 		return time.Time{}
 	}
 	for _, e := range slices.Backward(f.State.History) {
-		if e.Node == name && power.IsDownEvent(e) {
+		if e.Node == name && hoststate.IsDownEvent(e) {
 			return f.wall(e.At)
 		}
 	}
@@ -118,17 +118,17 @@ func (h host) findings() []Finding {
 	switch {
 	case !slices.ContainsFunc(h.vms, runs):
 		return nil
-	case h.power == power.Off && running && h.State == oned.HostOffline:
+	case h.power == hoststate.Off && running && h.State == oned.HostOffline:
 		return h.operator("keepone has proven that it is off. OpenNebula does not monitor it, and counts its VMs as running", OrderEnable.command(0, h))
-	case h.power == power.Off && running && h.State.Failed():
+	case h.power == hoststate.Off && running && h.State.Failed():
 		return h.order(OrderEnable, "it is off, but OpenNebula counts VMs on it as running. It corrects that when it monitors the host again")
-	case h.power == power.Off && running:
+	case h.power == hoststate.Off && running:
 		return h.wait("it is off, but OpenNebula counts VMs on it as running. It corrects that within minutes")
-	case h.power == power.Off || !h.lost():
+	case h.power == hoststate.Off || !h.lost():
 		return nil
 	case h.machine == "":
 		return h.operator("keepone can't fence it, because no node and no [[host]] in the cluster document has this name. Set host_name there, and load the document with `keepone config apply`", "keepone config show --document")
-	case h.power == power.Up && h.f.settled(h.f.Started):
+	case h.power == hoststate.Up && h.f.settled(h.f.Started):
 		return h.operator("keepone receives its heartbeats, so it runs. Only OpenNebula's monitoring of it has failed: see its error", fmt.Sprintf("onehost show %d", h.ID))
 	case h.silent && h.f.Reach.CutOff != "":
 		return h.wait(h.f.Reach.cutOff())

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file is about VMs on a host that is up.
@@ -178,12 +178,12 @@ func (c vmCase) movedWhileOff() []Finding {
 	}
 	hasHostFiles := vmstate.HasFilesOnHost(c.details, earlier.offer())
 	switch {
-	case hasHostFiles && earlier.power == power.Off:
+	case hasHostFiles && earlier.power == hoststate.Off:
 		return c.operator("its UEFI variables or its TPM are only on "+earlier.Name+", which is off. Power that host on first. "+
 			"With --success it starts without them, and Windows may ask for its BitLocker recovery key", OrderRetry)
-	case hasHostFiles && earlier.power == power.Up:
+	case hasHostFiles && earlier.power == hoststate.Up:
 		return c.operator("its UEFI variables or its TPM are still on "+earlier.Name+", which runs again", OrderRetry)
-	case earlier.power == power.Off:
+	case earlier.power == hoststate.Off:
 		return c.order(OrderSuccess, "it was off when "+earlier.Name+" was lost, and its disks are on Ceph. It stays off, and can be started here")
 	}
 	return nil

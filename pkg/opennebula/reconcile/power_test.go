@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // A repair classifies nodes and hosts with a guard as the automatic restart does.
@@ -16,12 +16,12 @@ func TestPowerOfMachinesWithHeartbeats(t *testing.T) {
 		live       core.Liveness
 		refuted    core.Refutation
 		stillOff   bool
-		node, host power.State
+		node, host hoststate.State
 		silent     bool
 	}{
-		"off":                     {live: core.LiveDown, stillOff: true, node: power.Off, host: power.Off},
+		"off":                     {live: core.LiveDown, stillOff: true, node: hoststate.Off, host: hoststate.Off},
 		"its BMC reports on":      {live: core.LiveDown},
-		"heard":                   {live: core.LiveOnline, refuted: core.RefutedByHeartbeat, host: power.Up},
+		"heard":                   {live: core.LiveOnline, refuted: core.RefutedByHeartbeat, host: hoststate.Up},
 		"heard, and late":         {live: core.LiveSuspect, refuted: core.RefutedByHeartbeat},
 		"heard, and silent again": {live: core.LiveDown, refuted: core.RefutedByHeartbeat, silent: true},
 	} {
@@ -42,7 +42,7 @@ func TestPowerOfMachinesWithHeartbeats(t *testing.T) {
 		f.Off = map[core.NodeName]bool{"n1": c.stillOff, "kvm1": c.stillOff}
 		f.Reach.Heard = map[int]time.Time{lostHost: at(-time.Hour)}
 		f.Reach.Clock = wall
-		for machine, want := range map[string]power.State{"n1": c.node, "kvm1": c.host} {
+		for machine, want := range map[string]hoststate.State{"n1": c.node, "kvm1": c.host} {
 			h := f.host(oned.Host{ID: lostHost, Name: machine, State: oned.HostError})
 			if h.power != want || h.silent != c.silent || h.downSince.IsZero() != (c.refuted == core.RefutedByHeartbeat) {
 				t.Errorf("%s, %s: power %d, silent is %t, down since %s", name, machine, h.power, h.silent, h.downSince)

@@ -20,8 +20,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // Settle is how long after its start OpenNebula may still correct the state of a host or VM. Hosts
@@ -132,10 +132,10 @@ func NeedDetails(f Facts) []int {
 		host := f.host(h)
 		for _, vm := range host.vms {
 			switch phase := vmstate.OfListed(vm).Phase; {
-			case host.power == power.Unknown, phase == vmstate.Running, phase == vmstate.Resting:
+			case host.power == hoststate.Unknown, phase == vmstate.Running, phase == vmstate.Resting:
 			case phase != vmstate.PoweredOff:
 				active = append(active, vm.ID)
-			case vm.Action == oned.ActionMonitor && !host.downSince.IsZero(), vm.Action == oned.ActionMigrate && host.power == power.Up:
+			case vm.Action == oned.ActionMonitor && !host.downSince.IsZero(), vm.Action == oned.ActionMigrate && host.power == hoststate.Up:
 				off = append(off, vm.ID)
 			}
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // LeaveToRestart returns the findings without orders for what the automatic restart is working on. It adds the VMs that

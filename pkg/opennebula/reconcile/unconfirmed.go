@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file keeps the list of unconfirmed VMs. After a rollback or a restore, OpenNebula's database is no evidence that

@@ -5,8 +5,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // vmCase is a VM with everything that is known about it.
@@ -23,9 +23,9 @@ func (h host) findingsOf(vm oned.VM, d oned.Details) []Finding {
 	switch {
 	case c.state.Phase == vmstate.Resting, c.staysOff():
 		return nil
-	case h.power == power.Off:
+	case h.power == hoststate.Off:
 		return c.onLostHost()
-	case h.power != power.Up: // I3: the host may run it
+	case h.power != hoststate.Up: // I3: the host may run it
 		return nil
 	case c.state.Phase == vmstate.PoweredOff:
 		return c.afterReboot()
@@ -50,8 +50,8 @@ func (c vmCase) unprovenHost() string {
 	for _, possible := range vmstate.PossibleCopies(c.details) {
 		other, known := c.host.f.hostWith(possible.HostID)
 		switch {
-		case known && (other.power == power.Off || possible.IsGoneAfter(other.downSince)):
-		case possible.IsFailedMigration() && (!known || other.power == power.Up):
+		case known && (other.power == hoststate.Off || possible.IsGoneAfter(other.downSince)):
+		case possible.IsFailedMigration() && (!known || other.power == hoststate.Up):
 		default:
 			return possible.Host
 		}

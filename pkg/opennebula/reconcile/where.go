@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // Place is a machine that may run VMs, with those that its hypervisor reports.
@@ -305,12 +305,12 @@ func (f Facts) Ask() (places []Place, off []bool) {
 	for _, h := range f.Hosts {
 		host := f.host(h)
 		known[host.machine] = true
-		places, off = append(places, Place{Name: h.Name, HostID: h.ID, Machine: host.machine}), append(off, host.power == power.Off || f.isHarmless(host.machine))
+		places, off = append(places, Place{Name: h.Name, HostID: h.ID, Machine: host.machine}), append(off, host.power == hoststate.Off || f.isHarmless(host.machine))
 	}
 	for _, m := range f.State.Spec.Machines() {
 		if !known[m.Name] && !m.Witness {
 			host := f.host(oned.Host{ID: NoHost, Name: string(m.Name)})
-			places, off = append(places, Place{Name: string(m.Name), HostID: NoHost, Machine: m.Name}), append(off, host.power == power.Off || f.isHarmless(host.machine))
+			places, off = append(places, Place{Name: string(m.Name), HostID: NoHost, Machine: m.Name}), append(off, host.power == hoststate.Off || f.isHarmless(host.machine))
 		}
 	}
 	return places, off
@@ -329,5 +329,5 @@ func (f Facts) isHarmless(machine core.NodeName) bool {
 
 // IsOff reports whether a host of OpenNebula is proven off.
 func (f Facts) IsOff(host int) bool {
-	return slices.ContainsFunc(f.Hosts, func(h oned.Host) bool { return h.ID == host && f.host(h).power == power.Off })
+	return slices.ContainsFunc(f.Hosts, func(h oned.Host) bool { return h.ID == host && f.host(h).power == hoststate.Off })
 }

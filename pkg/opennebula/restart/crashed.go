@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file restarts the VMs of opennebula.CrashedVMs. Such a VM gets the same commands as one whose host has rebooted, with
@@ -44,7 +44,7 @@ func containsCrash(crashes []opennebula.Crash, crash opennebula.Crash) bool {
 }
 
 // readCrashes compares the machines' lists with the stored crashes.
-func (r *Restarter) readCrashes(state *core.State, machines []power.Machine) crashSet {
+func (r *Restarter) readCrashes(state *core.State, machines []hoststate.Machine) crashSet {
 	setup, restarts := opennebula.Restarts(state, r.Service)
 	if !restarts || setup.CrashesSince.IsZero() {
 		return crashSet{}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // The blocklist would stop a VM that runs on another node.
@@ -20,8 +20,8 @@ func TestClientOfAnotherNodeThatMayRunIsSpared(t *testing.T) {
 		state.Spec.Nodes = append(state.Spec.Nodes, core.NodeSpec{Name: name, Links: []netip.Addr{netip.MustParseAddr(address)}})
 	}
 	s := newSurvey()
-	s.hosts[n1].machine.State = power.Up // it has booted
-	s.hosts[n3].machine.State = power.Off
+	s.hosts[n1].machine.State = hoststate.Up // it has booted
+	s.hosts[n3].machine.State = hoststate.Off
 	for name, c := range map[string]struct {
 		client string
 		spared bool

@@ -7,8 +7,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // situation changes the inventory of one VM, and the VM's record.
@@ -49,7 +49,7 @@ func withDetails(change func(*oned.Details)) situation {
 	return func(s *inventory, _ *vmRecord) { s.change(0, change) }
 }
 
-func withPower(host int, state power.State) situation {
+func withPower(host int, state hoststate.State) situation {
 	return func(s *inventory, _ *vmRecord) {
 		s.hosts[host].machine.State = state
 		s.hosts[host].response = response{}
@@ -110,7 +110,7 @@ func TestWishOfTheUserKeepsAVMOff(t *testing.T) {
 		"it is to stay off":                {"RUNNING", on(n1), given(noRestart), decision{outcome: leftOff, command: vmstate.ReportLost}},
 		"its boot has to be waited for":    {"BOOT", on(n1), given(noRestart), decision{hangs: true}},
 		"its shutdown needs a response":    {"SHUTDOWN", on(n2), given(notQueried), decision{outcome: leftOff, needsHosts: true}},
-		"its shutdown is on a silent host": {"SHUTDOWN", on(n2), given(notQueried, withPower(n2, power.Silent)), off},
+		"its shutdown is on a silent host": {"SHUTDOWN", on(n2), given(notQueried, withPower(n2, hoststate.Silent)), off},
 	})
 }
 
@@ -136,9 +136,9 @@ func TestLockOrRefusalStopsOnlyTheCommandsThatItAffects(t *testing.T) {
 
 func TestStartOnAHostThatIsUpNeedsItsResponse(t *testing.T) {
 	checkDecisions(t, map[string]decisionCase{
-		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, power.Silent)), waitFor(opennebula.ForHost, "n2 sends no heartbeats and is not proven off")},
+		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Silent)), waitFor(opennebula.ForHost, "n2 sends no heartbeats and is not proven off")},
 		"it was not queried":      {"UNKNOWN", on(n2), given(notQueried), decision{needsHosts: true}},
-		"it does not respond":     {"UNKNOWN", on(n2), given(withPower(n2, power.Up)), waitFor(opennebula.ForOperator, "libvirt on n2 does not respond")},
+		"it does not respond":     {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Up)), waitFor(opennebula.ForOperator, "libvirt on n2 does not respond")},
 		"an earlier host runs it": {"UNKNOWN", on(n3, n2), given(runningOn(n3)), waitFor(opennebula.ForOperator, "it runs on n3")},
 		"a third host runs it":    {"MIGRATE", on(n1, n2), given(runningOn(n3)), waitFor(opennebula.ForOperator, "it runs on n3")},
 	})
@@ -147,15 +147,15 @@ func TestStartOnAHostThatIsUpNeedsItsResponse(t *testing.T) {
 // I3: the history of the VM names another host on which it may run.
 func TestEarlierHostHasToBeRuledOut(t *testing.T) {
 	moves, retry := decision{moves: true, command: vmstate.Migrate}, decision{command: vmstate.Retry}
-	silent := withPower(n3, power.Silent)
+	silent := withPower(n3, hoststate.Silent)
 	unheard := waitFor(opennebula.ForOperator, "n3, which sends no heartbeats and is not proven off")
 	checkDecisions(t, map[string]decisionCase{
 		"the target lacks it":           {"UNKNOWN", on(n1, n3, n1), given(failedMove), moves},
-		"the target is off":             {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, power.Off)), moves},
+		"the target is off":             {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, hoststate.Off)), moves},
 		"the target was deleted":        {"UNKNOWN", on(n1, 77, n1), given(failedMove), moves},
 		"the target is silent":          {"UNKNOWN", on(n1, n3, n1), given(failedMove, silent), unheard},
 		"the target was not queried":    {"UNKNOWN", on(n1, n3, n1), given(failedMove, notQueried), decision{needsHosts: true}},
-		"the target does not respond":   {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, power.Up)), waitFor(opennebula.ForOperator, "whose libvirt does not respond")},
+		"the target does not respond":   {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, hoststate.Up)), waitFor(opennebula.ForOperator, "whose libvirt does not respond")},
 		"its response is too old":       {"UNKNOWN", on(n1, n3, n1), given(failedMove, oldResponseOf(n3)), decision{}},
 		"the old host has booted since": {"BOOT_FAILURE", on(n3, n2), given(abandoned, silent, bootOf(n3, time.Second)), retry},
 		"it booted before the VM":       {"BOOT_FAILURE", on(n3, n2), given(abandoned, silent, bootOf(n3, -time.Second)), unheard},

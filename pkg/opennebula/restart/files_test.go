@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 func (w *world) Copied(_ context.Context, vms []int) (map[int]vmstate.HostFiles, error) {

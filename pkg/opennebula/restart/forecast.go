@@ -8,9 +8,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // Forecast returns what would become of the running VMs of a node or standalone host if it were proven off now, and if
@@ -130,7 +130,7 @@ func (s *inventory) simulateLoss(lost *host, results requirementResults) (powere
 	before := *lost
 	defer func() { *lost = before }()
 	// A new value, because an earlier storage fence of the machine must not limit the simulated proof.
-	lost.machine = power.Machine{Name: before.machine.Name, IsNode: before.machine.IsNode, State: power.Off, Down: before.machine.Down}
+	lost.machine = hoststate.Machine{Name: before.machine.Name, IsNode: before.machine.IsNode, State: hoststate.Off, Down: before.machine.Down}
 	lost.response = response{}
 
 	poweredOff = simulatedLoss{plan: plan{}, kinds: map[int]opennebula.ReasonKind{}}

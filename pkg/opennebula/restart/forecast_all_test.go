@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 )
 
 func (w *world) forecastAll() []protection.VM {

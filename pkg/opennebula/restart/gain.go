@@ -6,8 +6,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // gainsFromFence reports whether more VMs could run if a silent host were fenced for some of its VMs (I10). The VMs of hosts
@@ -52,7 +52,7 @@ func (s *inventory) assumingOff(hosts []int) *inventory {
 		h := *original
 		h.response = response{}
 		if slices.Contains(hosts, h.ID) {
-			h.machine = power.Machine{Name: h.machine.Name, IsNode: h.machine.IsNode, State: power.Off, Down: h.machine.Down}
+			h.machine = hoststate.Machine{Name: h.machine.Name, IsNode: h.machine.IsNode, State: hoststate.Off, Down: h.machine.Down}
 		} else if h.isUp() {
 			h.response = response{askedAt: s.now, domains: map[int]bool{}}
 		}

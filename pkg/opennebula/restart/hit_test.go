@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // lossOfN1 returns the open loss of n1, which went down a second after the VMs of the inventory were started.
@@ -46,7 +46,7 @@ func TestWhichVMsALossHasHit(t *testing.T) {
 func TestVMThatARebootedHostRunsIsNotHit(t *testing.T) {
 	s := newSurvey()
 	down, runs := s.add("RUNNING", n1), s.add("RUNNING", n1)
-	s.hosts[n1].machine.State = power.Up
+	s.hosts[n1].machine.State = hoststate.Up
 	s.hosts[n1].domains = map[int]bool{runs: false}
 	l := s.lossOfN1()
 	for range 2 {
@@ -86,8 +86,8 @@ func TestBootDoesNotHideAStorageFence(t *testing.T) {
 		s := newSurvey()
 		vm := s.add("POWEROFF", n1)
 		h := s.hosts[n1]
-		h.machine = power.Machine{
-			State: power.Up, Proof: core.ProofRebooted, Heard: core.Time(10 * time.Minute), Down: core.Time(11 * time.Minute), Fence: fence,
+		h.machine = hoststate.Machine{
+			State: hoststate.Up, Proof: core.ProofRebooted, Heard: core.Time(10 * time.Minute), Down: core.Time(11 * time.Minute), Fence: fence,
 		}
 		l := &loss{Loss: opennebula.Loss{Down: c.lastLoss}, machine: h.machine, host: h}
 		l.begin(&core.State{}, 0)
@@ -101,14 +101,14 @@ func TestBootDoesNotHideAStorageFence(t *testing.T) {
 // The VM was being shut down at the loss.
 func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
 	for name, c := range map[string]struct {
-		state               power.State
+		state               hoststate.State
 		started             time.Duration // after the inventory's time
 		staysOff, isPending bool
 	}{
-		"nobody has started it":                  {power.Up, 0, true, false},
-		"it was started after the boot":          {power.Up, time.Minute, false, false},
-		"nobody has started it on the dead host": {power.Off, 0, true, false},
-		"a start was tried on the dead host":     {power.Off, time.Minute, false, true},
+		"nobody has started it":                  {hoststate.Up, 0, true, false},
+		"it was started after the boot":          {hoststate.Up, time.Minute, false, false},
+		"nobody has started it on the dead host": {hoststate.Off, 0, true, false},
+		"a start was tried on the dead host":     {hoststate.Off, time.Minute, false, true},
 	} {
 		s := newSurvey()
 		vm := s.add("RUNNING", n1)

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file takes a lost host out of use in OpenNebula, and returns it.
@@ -54,7 +54,7 @@ func (r *Restarter) sweep(ctx context.Context, state *core.State, s *inventory, 
 		if !h.Lost || hasOpenLoss || h.machine.Name == "" {
 			continue
 		}
-		if h.machine.State != power.Up {
+		if h.machine.State != hoststate.Up {
 			isDone = false
 			continue
 		}

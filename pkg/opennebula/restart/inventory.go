@@ -10,10 +10,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // maxReason limits a message of another program in a reason.
@@ -54,7 +54,7 @@ type inventory struct {
 // host is a host of OpenNebula.
 type host struct {
 	oned.Offer
-	machine power.Machine // has no name if keepone receives no heartbeats from the host
+	machine hoststate.Machine // has no name if keepone receives no heartbeats from the host
 	// sharesNameOf is the machine whose name fits this host and another one. Neither host counts as that machine.
 	sharesNameOf core.NodeName
 	removed      bool // OpenNebula has no host with this ID any more
@@ -68,12 +68,12 @@ type host struct {
 // isUp reports whether the host runs. Only OpenNebula knows that about a host without heartbeats.
 func (h *host) isUp() bool {
 	if h.machine.Name != "" {
-		return h.machine.State == power.Up
+		return h.machine.State == hoststate.Up
 	}
 	return h.State == oned.HostMonitored || h.State == oned.HostDisabled
 }
 
-func (h *host) isOff() bool { return h.machine.State == power.Off }
+func (h *host) isOff() bool { return h.machine.State == hoststate.Off }
 
 // lacks reports whether the host has responded, and has no process for the VM.
 func (h *host) lacks(vm int) bool { return h.domains != nil && !h.domains.Has(vm) }
@@ -105,7 +105,7 @@ func (s *inventory) hostOf(name core.NodeName) *host {
 }
 
 // read returns OpenNebula's hosts and the short form of its VMs. With losses it may leave out the VMs that they don't concern.
-func (r *Restarter) read(ctx context.Context, state *core.State, machines []power.Machine, losses ...*loss) (*inventory, error) {
+func (r *Restarter) read(ctx context.Context, state *core.State, machines []hoststate.Machine, losses ...*loss) (*inventory, error) {
 	s := &inventory{
 		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started, history: state.History,
 		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
@@ -135,7 +135,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 }
 
 // matchHosts pairs each host of OpenNebula with its machine.
-func matchHosts(state *core.State, offers []oned.Offer, machines []power.Machine) []*host {
+func matchHosts(state *core.State, offers []oned.Offer, machines []hoststate.Machine) []*host {
 	names := make([]core.NodeName, len(offers))
 	hostsNamed := map[core.NodeName]int{}
 	for i, offer := range offers {
@@ -145,7 +145,7 @@ func matchHosts(state *core.State, offers []oned.Offer, machines []power.Machine
 	var hosts []*host
 	for i, offer := range offers {
 		h := &host{Offer: offer}
-		at := slices.IndexFunc(machines, func(m power.Machine) bool { return m.Name == names[i] })
+		at := slices.IndexFunc(machines, func(m hoststate.Machine) bool { return m.Name == names[i] })
 		switch {
 		case at < 0:
 		case hostsNamed[names[i]] > 1: // I3: the machine's proof does not say which of them is off

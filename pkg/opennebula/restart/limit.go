@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file limits how often one VM is restarted, because the VM may itself be the cause of its crashes, or of the failures of

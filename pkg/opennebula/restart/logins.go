@@ -6,8 +6,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file closes the SSH connections of OpenNebula's drivers to a dead host. A driver waits in ssh for minutes, and
@@ -37,7 +37,7 @@ func (l loginRecord) quietPeriodOf(h *host) quietPeriod {
 
 // isWatchingLogins reports whether the connections to a host still have to be closed.
 func (r *Restarter) isWatchingLogins(s *inventory, h *host) bool {
-	return h.machine.Physical().State != power.Up && s.now.Before(r.logins[h.ID].until)
+	return h.machine.Physical().State != hoststate.Up && s.now.Before(r.logins[h.ID].until)
 }
 
 // hasHangingDriver reports whether a driver may be waiting for the host.

@@ -6,21 +6,21 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 func TestConnectionsAreClosedOnlyToADeadHostOfAHangingOperation(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts []int // of the VM's placements
-		state power.State
+		state hoststate.State
 		hangs bool
 		want  int
 	}{
-		"an operation on the host":     {[]int{n1}, power.Off, true, 1},
-		"a migration from the host":    {[]int{n1, n2}, power.Off, true, 1},
-		"an operation on another host": {[]int{n3, n2}, power.Off, true, 0},
-		"no operation":                 {[]int{n1}, power.Off, false, 0},
-		"the host is only silent":      {[]int{n1}, power.Silent, true, 0},
+		"an operation on the host":     {[]int{n1}, hoststate.Off, true, 1},
+		"a migration from the host":    {[]int{n1, n2}, hoststate.Off, true, 1},
+		"an operation on another host": {[]int{n3, n2}, hoststate.Off, true, 0},
+		"no operation":                 {[]int{n1}, hoststate.Off, false, 0},
+		"the host is only silent":      {[]int{n1}, hoststate.Silent, true, 0},
 	} {
 		inWorld(t, func(w *world) {
 			s := newSurvey()
@@ -49,7 +49,7 @@ func TestQuietPeriodBeginsAgainAfterAnyDoubt(t *testing.T) {
 		"no process is found": {func(*world, *Restarter, *host) {}, repeatAfter, nil},
 		"a process is found":  {func(w *world, _ *Restarter, _ *host) { w.hosts[n1].processes = 1 }, -1, nil},
 		"the check fails":     {func(w *world, _ *Restarter, _ *host) { w.broken["EndLogins"] = true }, -1, errBroken},
-		"the host may boot":   {func(_ *world, _ *Restarter, h *host) { h.machine.State = power.Unknown }, 0, nil},
+		"the host may boot":   {func(_ *world, _ *Restarter, h *host) { h.machine.State = hoststate.Unknown }, 0, nil},
 		"it has a new proof":  {func(_ *world, _ *Restarter, h *host) { h.machine.Down = core.Time(time.Hour) }, 0, nil},
 	} {
 		inWorld(t, func(w *world) {

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // This file finds the lost machines, and stores their rows.
@@ -23,7 +23,7 @@ type loss struct {
 	opennebula.Loss
 	// remaining is stored as Loss.Remaining. It is kept apart because a new incident replaces Loss.
 	remaining opennebula.Remaining
-	machine   power.Machine
+	machine   hoststate.Machine
 	host      *host // nil if the machine is not a host of OpenNebula
 	isRemoved bool  // keepone does not watch the machine any more
 	// isOutdated means that the loss is older than the state of the front-end's volume. That state does not show what has
@@ -44,7 +44,7 @@ func (l *loss) trackedVMs() []int {
 }
 
 // losses returns the machines that are lost, that are not back in OpenNebula yet, or whose VMs are still down.
-func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss, next pace) {
+func (r *Restarter) losses(s *core.State, machines []hoststate.Machine) (all []*loss, next pace) {
 	setup, _ := opennebula.Restarts(s, r.Service)
 	since := max(setup.Since, s.Services[r.Service].TurnedBack.At)
 	after := s.GuestsAfter(r.Service)
@@ -80,13 +80,13 @@ func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss
 
 // removedMachines returns the machines that have a row, and that keepone does not watch any more. Their VMs may still be
 // down.
-func (r *Restarter) removedMachines(s *core.State, watched []power.Machine) []power.Machine {
-	var removed []power.Machine
+func (r *Restarter) removedMachines(s *core.State, watched []hoststate.Machine) []hoststate.Machine {
+	var removed []hoststate.Machine
 	for _, key := range slices.Sorted(maps.Keys(s.Rows(opennebula.Losses.Name))) {
 		name, isOwn := strings.CutPrefix(key, opennebula.LossKey(r.Service, ""))
-		isWatched := slices.ContainsFunc(watched, func(m power.Machine) bool { return string(m.Name) == name })
+		isWatched := slices.ContainsFunc(watched, func(m hoststate.Machine) bool { return string(m.Name) == name })
 		if isOwn && !isWatched {
-			removed = append(removed, power.Machine{Name: core.NodeName(name)})
+			removed = append(removed, hoststate.Machine{Name: core.NodeName(name)})
 		}
 	}
 	return removed
@@ -94,7 +94,7 @@ func (r *Restarter) removedMachines(s *core.State, watched []power.Machine) []po
 
 // forgetRemovedMachines removes the finished losses of machines that have left the cluster document, because they would fill
 // the table.
-func (r *Restarter) forgetRemovedMachines(ctx context.Context, s *core.State, watched []power.Machine) error {
+func (r *Restarter) forgetRemovedMachines(ctx context.Context, s *core.State, watched []hoststate.Machine) error {
 	for _, m := range r.removedMachines(s, watched) {
 		key := opennebula.LossKey(r.Service, m.Name)
 		row, _ := opennebula.Losses.Get(s, key)
@@ -114,7 +114,7 @@ func (r *Restarter) forgetRemovedMachines(ctx context.Context, s *core.State, wa
 // isNewIncident reports whether the machine's newest proof or boot shows that its VMs have stopped. While the machine is
 // silent, a proof or boot from before its last heartbeat does not.
 func (l *loss) isNewIncident() bool {
-	if l.machine.State != power.Off && l.machine.State != power.Up {
+	if l.machine.State != hoststate.Off && l.machine.State != hoststate.Up {
 		return false
 	}
 	isOnlySilent := l.Open && l.Down == 0
@@ -123,8 +123,8 @@ func (l *loss) isNewIncident() bool {
 
 // isSilentLoss reports whether a machine without a proof has to be handled as a loss. The leader proves a node off
 // automatically, but a standalone host only on request.
-func isSilentLoss(m power.Machine, after time.Duration) bool {
-	if m.State != power.Silent {
+func isSilentLoss(m hoststate.Machine, after time.Duration) bool {
+	if m.State != hoststate.Silent {
 		return false
 	}
 	return m.Silent >= after || (m.BMC.Off && !m.IsNode)
@@ -132,17 +132,17 @@ func isSilentLoss(m power.Machine, after time.Duration) bool {
 
 // isSwitchedOnAgain reports whether a machine was powered on after its proof, and sends no heartbeats yet. Its VMs wait for
 // its boot, which may take minutes, so the status has to name them.
-func isSwitchedOnAgain(s *core.State, m power.Machine) bool {
-	return m.State == power.Unknown && s.Refutation(core.View{}, m.Name) == core.RefutedByPower
+func isSwitchedOnAgain(s *core.State, m hoststate.Machine) bool {
+	return m.State == hoststate.Unknown && s.Refutation(core.View{}, m.Name) == core.RefutedByPower
 }
 
 // paceBeforeLoss returns the delay until the next check of a machine that does not count as lost yet.
-func paceBeforeLoss(m power.Machine, wentDown bool) pace {
+func paceBeforeLoss(m hoststate.Machine, wentDown bool) pace {
 	hasEarlyProof := m.IsNode && wentDown && m.OffAt == 0 // a proof can come before the node counts as silent
 	switch {
-	case m.State == power.Unknown && hasEarlyProof:
+	case m.State == hoststate.Unknown && hasEarlyProof:
 		return paceBusy
-	case m.State == power.Unknown, m.State == power.Silent: // either can become a loss without a change of State
+	case m.State == hoststate.Unknown, m.State == hoststate.Silent: // either can become a loss without a change of State
 		return paceWatch
 	}
 	return paceNone
@@ -165,12 +165,12 @@ func (l *loss) begin(s *core.State, since core.Time) {
 		l.Return = ""
 	}
 	isUnfinished := l.Open && l.Down > since
-	if isUnfinished && (m.State == power.Up || len(l.Pending) > 0) {
-		if l.Booted || m.State == power.Off {
+	if isUnfinished && (m.State == hoststate.Up || len(l.Pending) > 0) {
+		if l.Booted || m.State == hoststate.Off {
 			l.Left = nil // the machine has been up, so they may have been started since
 		}
 		l.Down = m.Down
-		l.Booted = m.State == power.Up
+		l.Booted = m.State == hoststate.Up
 		return
 	}
 	times := opennebula.LossTimes{Heard: cmp.Or(m.Heard, m.Down), Noticed: m.Down, Proven: m.Down}
@@ -193,7 +193,7 @@ func (l *loss) begin(s *core.State, since core.Time) {
 		lastReport = l.Told
 	}
 	l.Loss = opennebula.Loss{
-		Down: m.Down, Booted: m.State == power.Up, Open: true, Proof: m.Proof, Times: times, Told: lastReport,
+		Down: m.Down, Booted: m.State == hoststate.Up, Open: true, Proof: m.Proof, Times: times, Told: lastReport,
 		Pending: l.remaining.VMs, Return: l.Return,
 	}
 	l.remaining = opennebula.Remaining{}
@@ -234,8 +234,8 @@ func (l *loss) nextReport(now core.Time) (opennebula.LastReport, bool) {
 	isNewCount := is.Down != was.Down || is.Running != was.Running
 	// A VM that is tried again keeps the cause that was reported.
 	is.Unexplained = !is.Obstacle && waiting < is.Down && (was.Unexplained || isNewCount)
-	hasJustBooted := l.Open && l.machine.State == power.Up && now.Sub(l.Down) < bootTime
-	isBeingReadAgain := l.machine.State == power.Unknown && l.machine.OffAt != 0 // as after each change of the holder
+	hasJustBooted := l.Open && l.machine.State == hoststate.Up && now.Sub(l.Down) < bootTime
+	isBeingReadAgain := l.machine.State == hoststate.Unknown && l.machine.OffAt != 0 // as after each change of the holder
 	switch {
 	case is == was:
 		return is, false

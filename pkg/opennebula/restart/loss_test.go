@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // stateWithLoss returns a state with a row for n1, in which the setup was at the time 10.
@@ -21,46 +21,46 @@ func stateWithLoss(row opennebula.Loss) *core.State {
 
 func TestWhenAMachineCountsAsLost(t *testing.T) {
 	const node, standalone = true, false
-	machine := func(isNode bool, state power.State, down core.Time) power.Machine {
-		return power.Machine{Name: "n1", IsNode: isNode, State: state, Down: down}
+	machine := func(isNode bool, state hoststate.State, down core.Time) hoststate.Machine {
+		return hoststate.Machine{Name: "n1", IsNode: isNode, State: state, Down: down}
 	}
-	seenOff := func(m power.Machine) power.Machine {
+	seenOff := func(m hoststate.Machine) hoststate.Machine {
 		m.BMC.Off = true
 		return m
 	}
 	silentSince := func(heard core.Time) opennebula.Loss {
 		return opennebula.Loss{Open: true, Times: opennebula.LossTimes{Heard: heard}}
 	}
-	beingRead := machine(node, power.Unknown, 20)
+	beingRead := machine(node, hoststate.Unknown, 20)
 	beingRead.OffAt = 20
 	for name, c := range map[string]struct {
 		row     opennebula.Loss
-		machine power.Machine
+		machine hoststate.Machine
 		lost    bool
 		down    core.Time
 		next    pace
 	}{
-		"it is up":                        {machine: machine(node, power.Up, 0)},
-		"it is proven off":                {machine: machine(node, power.Off, 20), lost: true, down: 20},
-		"it has booted":                   {machine: machine(node, power.Up, 20), lost: true, down: 20},
-		"it was proven before the setup":  {machine: machine(node, power.Off, 5)},
-		"that boot was handled":           {row: opennebula.Loss{Down: 20}, machine: machine(node, power.Up, 20)},
-		"it has just fallen silent":       {machine: machine(node, power.Silent, 0), next: paceWatch},
-		"it is silent since a boot":       {machine: machine(node, power.Silent, 20), next: paceWatch},
-		"a node is seen off":              {machine: seenOff(machine(node, power.Silent, 0)), next: paceWatch},
-		"a standalone host is seen off":   {machine: seenOff(machine(standalone, power.Silent, 0)), lost: true},
-		"it is seen off, and may boot":    {machine: seenOff(machine(standalone, power.Unknown, 0)), next: paceWatch},
-		"a standalone host is silent":     {machine: machine(standalone, power.Silent, 0), next: paceWatch},
-		"a node is proven, but heard":     {machine: machine(node, power.Unknown, 20), next: paceBusy},
-		"a host is proven, but heard":     {machine: machine(standalone, power.Unknown, 20), next: paceWatch},
+		"it is up":                        {machine: machine(node, hoststate.Up, 0)},
+		"it is proven off":                {machine: machine(node, hoststate.Off, 20), lost: true, down: 20},
+		"it has booted":                   {machine: machine(node, hoststate.Up, 20), lost: true, down: 20},
+		"it was proven before the setup":  {machine: machine(node, hoststate.Off, 5)},
+		"that boot was handled":           {row: opennebula.Loss{Down: 20}, machine: machine(node, hoststate.Up, 20)},
+		"it has just fallen silent":       {machine: machine(node, hoststate.Silent, 0), next: paceWatch},
+		"it is silent since a boot":       {machine: machine(node, hoststate.Silent, 20), next: paceWatch},
+		"a node is seen off":              {machine: seenOff(machine(node, hoststate.Silent, 0)), next: paceWatch},
+		"a standalone host is seen off":   {machine: seenOff(machine(standalone, hoststate.Silent, 0)), lost: true},
+		"it is seen off, and may boot":    {machine: seenOff(machine(standalone, hoststate.Unknown, 0)), next: paceWatch},
+		"a standalone host is silent":     {machine: machine(standalone, hoststate.Silent, 0), next: paceWatch},
+		"a node is proven, but heard":     {machine: machine(node, hoststate.Unknown, 20), next: paceBusy},
+		"a host is proven, but heard":     {machine: machine(standalone, hoststate.Unknown, 20), next: paceWatch},
 		"its BMC is read again":           {machine: beingRead, next: paceWatch},
-		"the leader is new":               {machine: machine(node, power.Unknown, 0), next: paceWatch},
-		"a boot after the last heartbeat": {row: silentSince(15), machine: machine(node, power.Up, 20), lost: true, down: 20},
-		"a boot before that heartbeat":    {row: silentSince(25), machine: machine(node, power.Up, 20), lost: true},
-		"a silence that is over":          {row: opennebula.Loss{Times: opennebula.LossTimes{Heard: 25}}, machine: machine(node, power.Up, 20), lost: true, down: 20},
+		"the leader is new":               {machine: machine(node, hoststate.Unknown, 0), next: paceWatch},
+		"a boot after the last heartbeat": {row: silentSince(15), machine: machine(node, hoststate.Up, 20), lost: true, down: 20},
+		"a boot before that heartbeat":    {row: silentSince(25), machine: machine(node, hoststate.Up, 20), lost: true},
+		"a silence that is over":          {row: opennebula.Loss{Times: opennebula.LossTimes{Heard: 25}}, machine: machine(node, hoststate.Up, 20), lost: true, down: 20},
 	} {
 		r := Restarter{Service: "one"}
-		losses, next := r.losses(stateWithLoss(c.row), []power.Machine{c.machine})
+		losses, next := r.losses(stateWithLoss(c.row), []hoststate.Machine{c.machine})
 		if (len(losses) == 1) != c.lost || next != c.next {
 			t.Errorf("%s: %d losses, pace %d", name, len(losses), next)
 		} else if c.lost && (losses[0].Down != c.down || !losses[0].Open || losses[0].isOutdated || losses[0].isRemoved) {
@@ -92,7 +92,7 @@ func TestOnlyAnOpenLossFromBeforeTheSetupIsOutdated(t *testing.T) {
 		"closed": {opennebula.Loss{Down: 5, Remaining: opennebula.Remaining{Down: 5, VMs: []int{7}}}, false},
 	} {
 		r := Restarter{Service: "one"}
-		losses, _ := r.losses(stateWithLoss(c.row), []power.Machine{{Name: "n1", State: power.Up, Down: 5}})
+		losses, _ := r.losses(stateWithLoss(c.row), []hoststate.Machine{{Name: "n1", State: hoststate.Up, Down: 5}})
 		if len(losses) != 1 || losses[0].isOutdated != c.want || len(losses[0].trackedVMs()) > 0 {
 			t.Errorf("%s: %+v", name, losses)
 		}
@@ -110,17 +110,17 @@ func TestSecondProofOrBootContinuesAnUnfinishedLoss(t *testing.T) {
 	outdated.Down = since
 	for name, c := range map[string]struct {
 		row                 opennebula.Loss
-		state               power.State
+		state               hoststate.State
 		continues, keepsOff bool
 	}{
-		"the boot after a proof":        {open(false), power.Up, true, true},
-		"a second boot":                 {open(true), power.Up, true, false},
-		"a proof while a VM is down":    {open(false, 7), power.Off, true, false},
-		"a proof while no VM is down":   {open(true), power.Off, false, false},
-		"a boot after the loss is over": {closed, power.Up, false, false},
-		"a boot after a rollback":       {outdated, power.Up, false, false},
+		"the boot after a proof":        {open(false), hoststate.Up, true, true},
+		"a second boot":                 {open(true), hoststate.Up, true, false},
+		"a proof while a VM is down":    {open(false, 7), hoststate.Off, true, false},
+		"a proof while no VM is down":   {open(true), hoststate.Off, false, false},
+		"a boot after the loss is over": {closed, hoststate.Up, false, false},
+		"a boot after a rollback":       {outdated, hoststate.Up, false, false},
 	} {
-		l := loss{Loss: c.row, machine: power.Machine{State: c.state, Down: second, Heard: 29}}
+		l := loss{Loss: c.row, machine: hoststate.Machine{State: c.state, Down: second, Heard: 29}}
 		l.begin(&core.State{}, since)
 		wantHeard := core.Time(29)
 		if c.continues {
@@ -136,7 +136,7 @@ func TestNewLossRepeatsTheReturnOfItsHost(t *testing.T) {
 	for step, want := range map[opennebula.ReturnStep]opennebula.ReturnStep{
 		opennebula.ReturnEnabled: "", opennebula.ReturnDone: "", opennebula.ReturnAgentDue: opennebula.ReturnAgentDue,
 	} {
-		l := loss{Loss: opennebula.Loss{Open: true, Down: 20, Return: step}, machine: power.Machine{State: power.Up, Down: 30}}
+		l := loss{Loss: opennebula.Loss{Open: true, Down: 20, Return: step}, machine: hoststate.Machine{State: hoststate.Up, Down: 30}}
 		l.begin(&core.State{}, 10)
 		if l.Return != want {
 			t.Errorf("%s: %q, want %q", step, l.Return, want)
@@ -160,7 +160,7 @@ func TestProofKeepsTheTimesAndTheEventOfTheSilenceBeforeIt(t *testing.T) {
 		"the silence lasts":   {true, 21, told},
 		"the silence is over": {false, 29, opennebula.LastReport{}},
 	} {
-		l := loss{machine: power.Machine{Name: "n1", State: power.Off, Down: 30, Heard: 29}}
+		l := loss{machine: hoststate.Machine{Name: "n1", State: hoststate.Off, Down: 30, Heard: 29}}
 		l.Loss = opennebula.Loss{Open: c.isSilent, Times: opennebula.LossTimes{Heard: 21}, Told: told}
 		l.begin(state, 10)
 		if want := (opennebula.LossTimes{Heard: c.heard, Noticed: 27, Proven: 30}); l.Times != want || l.Told != c.told {
@@ -183,7 +183,7 @@ func TestWhenALossGetsAnEvent(t *testing.T) {
 	unproven := func(l *loss) { l.Down = 0 }
 	overdue := func(l *loss) { l.Times.Answered = longAgo }
 	closed := func(l *loss) { l.Open = false }
-	up := func(l *loss) { l.machine.State = power.Up }
+	up := func(l *loss) { l.machine.State = hoststate.Up }
 	old := func(l *loss) { l.Down = longAgo }
 	told := func(told opennebula.LastReport) func(*loss) { return func(l *loss) { l.Told = told } }
 	type changes = []func(*loss)
@@ -211,7 +211,7 @@ func TestWhenALossGetsAnEvent(t *testing.T) {
 		"a fence is under way":               {changes{unproven, starts, overdue}, false},
 		"no fence is possible":               {changes{unproven, starts, blocked}, true},
 	} {
-		l := loss{Loss: opennebula.Loss{Open: true, Down: recently, Times: opennebula.LossTimes{Answered: recently}}, machine: power.Machine{State: power.Off}}
+		l := loss{Loss: opennebula.Loss{Open: true, Down: recently, Times: opennebula.LossTimes{Answered: recently}}, machine: hoststate.Machine{State: hoststate.Off}}
 		for _, change := range c.changes {
 			change(&l)
 		}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
 )
 
 // LiveTarget is where a VM can migrate live, or why it can't.

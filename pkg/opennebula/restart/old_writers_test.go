@@ -7,7 +7,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 )
 
 // inspect stores what an inspection finds if libvirt shows a device for the only VM.

@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // pass does what can be done now about every lost machine. It returns how soon the next pass is needed.
@@ -198,7 +198,7 @@ func (l *loss) concerns(vm oned.VM) bool {
 	switch {
 	case slices.Contains(l.trackedVMs(), vm.ID):
 		return true
-	case isMigrating && l.machine.State == power.Silent:
+	case isMigrating && l.machine.State == hoststate.Silent:
 		return true
 	case !l.isProven(), l.isOutdated:
 		return false

@@ -8,8 +8,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file is the policy of the automatic restart. The table in package vmstate gives the next command for each state. The
@@ -99,7 +99,7 @@ func (s *inventory) isHit(vm int, d oned.Details, lost *host, heard core.Time) b
 }
 
 // hadStorageFence reports whether a machine was cut off from Ceph during a loss. heard is its last heartbeat before it.
-func hadStorageFence(m power.Machine, heard core.Time) bool {
+func hadStorageFence(m hoststate.Machine, heard core.Time) bool {
 	return m.Proof == core.ProofStorage || m.WasCutOffAfter(heard)
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // The whole loop runs in the scenarios guests-* of test/scenario. These tests are about single decisions.
@@ -27,9 +27,9 @@ func newSurvey() *inventory {
 	s.Details = map[int]oned.Details{}
 	s.Storage.Shared = map[int]bool{0: true}
 	for id, name := range []string{"n1", "n2", "n3"} {
-		h := &host{Offer: oned.Offer{Host: oned.Host{ID: id, Name: name, State: oned.HostMonitored}, Free: oned.Size{Memory: 2}}, machine: power.Machine{Name: core.NodeName(name), State: power.Off}}
+		h := &host{Offer: oned.Offer{Host: oned.Host{ID: id, Name: name, State: oned.HostMonitored}, Free: oned.Size{Memory: 2}}, machine: hoststate.Machine{Name: core.NodeName(name), State: hoststate.Off}}
 		if id > 0 {
-			h.machine.State = power.Up
+			h.machine.State = hoststate.Up
 			h.response = response{askedAt: s.now, domains: libvirt.Domains{}}
 		}
 		s.hosts = append(s.hosts, h)
@@ -103,10 +103,10 @@ func TestOnlyANewVMIsRecreated(t *testing.T) {
 
 func TestNoStartOfAVMThatMayRun(t *testing.T) {
 	for name, change := range map[string]func(*inventory){
-		"its host is silent":      func(s *inventory) { s.hosts[0].machine.State = power.Silent },
-		"its host may boot":       func(s *inventory) { s.hosts[0].machine.State = power.Unknown },
+		"its host is silent":      func(s *inventory) { s.hosts[0].machine.State = hoststate.Silent },
+		"its host may boot":       func(s *inventory) { s.hosts[0].machine.State = hoststate.Unknown },
 		"another host runs it":    func(s *inventory) { s.hosts[2].domains[0] = false },
-		"libvirt is silent":       func(s *inventory) { s.hosts[0].machine.State = power.Up },
+		"libvirt is silent":       func(s *inventory) { s.hosts[0].machine.State = hoststate.Up },
 		"its disks are local":     func(s *inventory) { s.Storage.Shared = nil },
 		"one disk is local":       func(s *inventory) { s.change(0, func(d *oned.Details) { d.Needs.Drivers = []string{"ceph", "ssh"} }) },
 		"it has a TPM":            func(s *inventory) { s.change(0, func(d *oned.Details) { d.TPM = "tpm-crb" }) },
@@ -236,7 +236,7 @@ func TestChangeDuringAPass(t *testing.T) {
 			o.details[0] = oned.Details{State: oned.StateActive, LCM: oned.LCMUnknown, Placements: []oned.Placement{{}, {HostID: 2}}}
 		},
 		"the host is heard":        func(o *outside) { o.state.Nodes["n1"] = core.Node{State: core.NodeOnline} },
-		"the host can have booted": func(o *outside) { o.now = o.now.Add(power.OffValid + 1) },
+		"the host can have booted": func(o *outside) { o.now = o.now.Add(hoststate.OffValid + 1) },
 		"maintenance mode":         func(o *outside) { o.state.Maintenance.On = true },
 		"a rollback": func(o *outside) {
 			o.state.Services["one"] = core.Service{Grant: o.state.Services["one"].Grant, TurnedBack: core.TurnedBack{Cause: core.TurnRollback}}
@@ -311,7 +311,7 @@ func TestWhyNoHostFits(t *testing.T) {
 			both(func(h *host) { h.State = oned.HostInit }),
 			both(func(h *host) { h.State = oned.HostError }),
 			both(func(h *host) { h.domains = nil }),
-			both(func(h *host) { h.machine.State = power.Silent }),
+			both(func(h *host) { h.machine.State = hoststate.Silent }),
 			both(func(h *host) { h.Cluster = 1 }),
 			both(func(h *host) { h.Driver = "qemu" }),
 		},

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // This file does the part of a restart that needs nothing from OpenNebula, so that it overlaps with the start of the
@@ -68,7 +68,7 @@ func (p *Preparer) Run(ctx context.Context) {
 	for {
 		state, changed := p.Cluster.Watch()
 		for _, off := range state.OffNodes() {
-			isNew := handled[off.Name] != off.Since && p.Cluster.Now().Sub(off.Since) < power.OffValid
+			isNew := handled[off.Name] != off.Since && p.Cluster.Now().Sub(off.Since) < hoststate.OffValid
 			handled[off.Name] = off.Since
 			if !isNew || !p.mayAct(&state) || state.Spec.Node(off.Name).Witness {
 				continue
@@ -134,7 +134,7 @@ var errNotOff = errors.New("the node does not count as off")
 
 // awaitOff waits until the node counts as off by the same rules as for a restart (I3). It returns for how long that holds.
 func (p *Preparer) awaitOff(ctx context.Context, off core.OffNode) (core.State, time.Duration, error) {
-	ctx, cancel := clock.WithTimeout(ctx, power.OffValid)
+	ctx, cancel := clock.WithTimeout(ctx, hoststate.OffValid)
 	defer cancel()
 	for {
 		view, err := p.Cluster.LeaderView(ctx)
@@ -142,13 +142,13 @@ func (p *Preparer) awaitOff(ctx context.Context, off core.OffNode) (core.State, 
 			return core.State{}, 0, err
 		}
 		state, _ := p.Cluster.Watch()
-		machine := power.Read(ctx, &state, view, off.Name, p.Machines.IsOff, p.Cluster.Now)
+		machine := hoststate.Read(ctx, &state, view, off.Name, p.Machines.IsOff, p.Cluster.Now)
 		switch {
-		case !p.mayAct(&state), machine.Down != off.Since && machine.State != power.Unknown:
+		case !p.mayAct(&state), machine.Down != off.Since && machine.State != hoststate.Unknown:
 			return core.State{}, 0, errNotOff
-		case machine.State == power.Off:
-			return state, power.OffValid - p.Cluster.Now().Sub(machine.OffAt), nil
-		case machine.State != power.Unknown || machine.OffAt != 0:
+		case machine.State == hoststate.Off:
+			return state, hoststate.OffValid - p.Cluster.Now().Sub(machine.OffAt), nil
+		case machine.State != hoststate.Unknown || machine.OffAt != 0:
 			return core.State{}, 0, errNotOff
 		}
 		if err := clock.Pause(ctx, offPoll); err != nil { // the other nodes' reports still list it as heard
@@ -170,7 +170,7 @@ func ownAddresses(s *core.State, name core.NodeName) []netip.Addr {
 }
 
 // cutClients returns the clients that were cut off after the machine's newest proof, by image. p may be nil.
-func (p *Preparer) cutClients(ctx context.Context, m power.Machine) map[string][]string {
+func (p *Preparer) cutClients(ctx context.Context, m hoststate.Machine) map[string][]string {
 	if p == nil {
 		return nil
 	}
@@ -178,7 +178,7 @@ func (p *Preparer) cutClients(ctx context.Context, m power.Machine) map[string][
 	cut := p.cuts[m.Name]
 	p.mu.Unlock()
 	// I3: an earlier cut-off does not include the clients of a later boot.
-	if cut == nil || m.State != power.Off || cut.proven != m.Down {
+	if cut == nil || m.State != hoststate.Off || cut.proven != m.Down {
 		return nil
 	}
 	_, _ = clock.Wait(ctx, earlyCutWait, cut.done)

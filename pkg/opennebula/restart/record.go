@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // vmRecord is what a Restarter remembers between passes about a VM of a lost host.

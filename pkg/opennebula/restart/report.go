@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file tells OpenNebula that VMs are down, which sets them to UNKNOWN.

@@ -55,8 +55,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // Reader reads OpenNebula. *oned.Client is one.
@@ -168,7 +168,7 @@ type memory struct {
 	busyHosts map[int]busyHost
 	fences    map[core.NodeName]*fenceTry
 	storage   map[core.NodeName]*storageAttempt
-	power     *power.Reader
+	power     *hoststate.Reader
 	fencing   clock.Group
 	querying  clock.Group
 	running   context.Context // of Run, because queries and requests for a fence outlast their pass
@@ -258,10 +258,10 @@ func (r *Restarter) Run(ctx context.Context) {
 }
 
 // powerReader returns the reader that classifies the machines. It keeps its BMC readings between passes.
-func (r *Restarter) powerReader() *power.Reader {
+func (r *Restarter) powerReader() *hoststate.Reader {
 	if r.power == nil {
 		isOff := func(ctx context.Context, name core.NodeName) (bool, error) { return r.Machines.IsOff(ctx, name) }
-		r.power = &power.Reader{Cluster: r.Cluster, IsOff: isOff, Log: r.Log}
+		r.power = &hoststate.Reader{Cluster: r.Cluster, IsOff: isOff, Log: r.Log}
 	}
 	return r.power
 }

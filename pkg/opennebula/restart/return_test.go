@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 // These tests are about single steps in the return of a host. hosts_test.go has whole returns.
@@ -182,7 +182,7 @@ func TestHostIsAboutToReturnOnlyWhileItsAgentStarts(t *testing.T) {
 		"its agent is due":      {func(*inventory, *loss) {}, true},
 		"it was enabled":        {func(_ *inventory, l *loss) { l.Return = opennebula.ReturnEnabled }, true},
 		"it is not fit for use": {func(_ *inventory, l *loss) { l.Return = "" }, false},
-		"it is silent again":    {func(_ *inventory, l *loss) { l.host.machine.State = power.Silent }, false},
+		"it is silent again":    {func(_ *inventory, l *loss) { l.host.machine.State = hoststate.Silent }, false},
 		"it was deleted":        {func(_ *inventory, l *loss) { l.host = nil }, false},
 		"its agent is overdue":  {func(s *inventory, _ *loss) { s.now = s.now.Add(agentTime) }, false},
 		"it has booted again": {func(s *inventory, l *loss) {

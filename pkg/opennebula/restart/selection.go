@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file selects what a pass reads. While the VMs of a host that is off are being started, passes list only those VMs,
@@ -69,10 +69,10 @@ func (r *Restarter) maySelect(state *core.State, s *inventory, losses []*loss) b
 		return false
 	}
 	// I3: a host that is back is checked for VMs that OpenNebula lists elsewhere, and a storage fence for any sign of life.
-	if slices.ContainsFunc(losses, func(l *loss) bool { return l.machine.State != power.Off || l.machine.IsCutOff() }) {
+	if slices.ContainsFunc(losses, func(l *loss) bool { return l.machine.State != hoststate.Off || l.machine.IsCutOff() }) {
 		return false
 	}
-	return !slices.ContainsFunc(s.hosts, func(h *host) bool { return h.machine.State == power.Silent })
+	return !slices.ContainsFunc(s.hosts, func(h *host) bool { return h.machine.State == hoststate.Silent })
 }
 
 // concernedVMs returns the VMs of the losses, those of the lost hosts, and those that are being migrated. OpenNebula counts

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // slowCloud is a world in which a migration takes a moment, and leaves the VM in PROLOG_MIGRATE_UNKNOWN.

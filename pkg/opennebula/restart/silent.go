@@ -13,8 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -29,11 +29,11 @@ const (
 const LoginAhead = 4 * time.Second
 
 // prepareFences begins the checks for the machines that will soon have been silent for guests_after.
-func (r *Restarter) prepareFences(ctx context.Context, state *core.State, machines []power.Machine) {
+func (r *Restarter) prepareFences(ctx context.Context, state *core.State, machines []hoststate.Machine) {
 	after := state.GuestsAfter(r.Service)
 	for _, m := range machines {
 		isDueSoon := m.Silent >= after-LoginAhead && m.Silent < after
-		if m.State == power.Silent && m.BMC.On && isDueSoon {
+		if m.State == hoststate.Silent && m.BMC.On && isDueSoon {
 			r.Machines.PrepareFence(ctx, m.Name)
 		}
 	}
@@ -60,12 +60,12 @@ func (t *fenceTry) isOpen() bool {
 func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inventory, l *loss) pace {
 	l.Pending = s.activeOn(l.host)
 	switch l.machine.State {
-	case power.Up, power.Off: // it sends heartbeats again, or its proof is older than the setup or the state of the volume
-		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.Down}, l.Told.At != 0 && l.machine.State == power.Up
+	case hoststate.Up, hoststate.Off: // it sends heartbeats again, or its proof is older than the setup or the state of the volume
+		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.Down}, l.Told.At != 0 && l.machine.State == hoststate.Up
 		return paceNone
-	case power.Silent:
+	case hoststate.Silent:
 		r.fenceIfDue(ctx, state, s, l)
-	case power.Unknown:
+	case hoststate.Unknown:
 		isSlow := s.at.Sub(l.machine.Down) >= bootTime
 		if isSlow && len(l.Pending) > 0 && isSwitchedOnAgain(state, l.machine) {
 			l.Obstacle, l.Advice = slowBoot(l.machine)
@@ -208,7 +208,7 @@ func (l *loss) mayBeUnderMaintenance() bool {
 }
 
 // noProof returns why a machine whose BMC does not respond can't be proven off, and what to do.
-func noProof(state *core.State, m power.Machine) (obstacle, advice string) {
+func noProof(state *core.State, m hoststate.Machine) (obstacle, advice string) {
 	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read, and reports %s", m.Name, core.Truncate(m.BMC.Failure, maxReason))
 	switch spec := state.Spec.Machine(m.Name); {
 	case spec == nil || spec.BMC == nil:
@@ -241,7 +241,7 @@ func (r *Restarter) explainNoStorageFence(l *loss, obstacle opennebula.FenceObst
 }
 
 // slowBoot returns the obstacle and the advice for the VMs of a machine that was powered on after its proof.
-func slowBoot(m power.Machine) (obstacle, advice string) {
+func slowBoot(m hoststate.Machine) (obstacle, advice string) {
 	obstacle = fmt.Sprintf("%s was off, has been powered on again, and has not booted yet", m.Name)
 	if !m.IsNode {
 		return obstacle, "Wait. It gets five minutes to boot"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 const guestsAfter = 15 * time.Second
@@ -240,13 +240,13 @@ func TestNodeThatHangsAgainDuringItsLossIsFenced(t *testing.T) {
 }
 
 func TestFenceIsPreparedShortlyBeforeItIsDue(t *testing.T) {
-	on := power.BMCReading{On: true}
-	machines := []power.Machine{
-		{Name: "early", State: power.Silent, BMC: on, Silent: guestsAfter - LoginAhead - 1},
-		{Name: "soon", State: power.Silent, BMC: on, Silent: guestsAfter - LoginAhead},
-		{Name: "due", State: power.Silent, BMC: on, Silent: guestsAfter},
-		{Name: "off", State: power.Silent, BMC: power.BMCReading{Off: true}, Silent: guestsAfter - 1},
-		{Name: "booting", State: power.Unknown, BMC: on, Silent: guestsAfter - 1},
+	on := hoststate.BMCReading{On: true}
+	machines := []hoststate.Machine{
+		{Name: "early", State: hoststate.Silent, BMC: on, Silent: guestsAfter - LoginAhead - 1},
+		{Name: "soon", State: hoststate.Silent, BMC: on, Silent: guestsAfter - LoginAhead},
+		{Name: "due", State: hoststate.Silent, BMC: on, Silent: guestsAfter},
+		{Name: "off", State: hoststate.Silent, BMC: hoststate.BMCReading{Off: true}, Silent: guestsAfter - 1},
+		{Name: "booting", State: hoststate.Unknown, BMC: on, Silent: guestsAfter - 1},
 	}
 	inWorld(t, func(w *world) {
 		r := w.restarter()

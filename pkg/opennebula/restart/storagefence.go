@@ -11,9 +11,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file decides when a host gets a storage fence, and for which VMs the host then counts as off.
@@ -89,8 +89,8 @@ func (a *storageAttempt) isUnderWay() bool {
 }
 
 // lacksDevice reports whether a machine is silent and its fence devices have failed, so that only a storage fence can help.
-func (r *Restarter) lacksDevice(state *core.State, m power.Machine) bool {
-	if r.StorageFencer == nil || m.State != power.Silent {
+func (r *Restarter) lacksDevice(state *core.State, m hoststate.Machine) bool {
+	if r.StorageFencer == nil || m.State != hoststate.Silent {
 		return false
 	}
 	spec := state.Spec.Machine(m.Name)
@@ -111,13 +111,13 @@ func (r *Restarter) needsStorageFence(state *core.State, l *loss) bool {
 
 // anyNeedsStorageFence reports whether a machine needs a storage fence. It also forgets the attempts for the machines that
 // send heartbeats again.
-func (r *Restarter) anyNeedsStorageFence(state *core.State, machines []power.Machine) bool {
+func (r *Restarter) anyNeedsStorageFence(state *core.State, machines []hoststate.Machine) bool {
 	for _, m := range machines {
-		if m.Physical().State == power.Up && !m.IsCutOff() {
+		if m.Physical().State == hoststate.Up && !m.IsCutOff() {
 			delete(r.storage, m.Name)
 		}
 	}
-	return slices.ContainsFunc(machines, func(m power.Machine) bool { return r.needsStorageFence(state, &loss{machine: m}) })
+	return slices.ContainsFunc(machines, func(m hoststate.Machine) bool { return r.needsStorageFence(state, &loss{machine: m}) })
 }
 
 // requestStorageFences begins the fences that are due, and extends those that lack a VM. They run in the background.
@@ -356,7 +356,7 @@ func (s *inventory) hostFor(vm, id int) *host {
 	}
 	silent := *h
 	silent.machine = h.machine.Physical()
-	silent.machine.State = power.Silent // even if it sends heartbeats, because nothing can start there
+	silent.machine.State = hoststate.Silent // even if it sends heartbeats, because nothing can start there
 	return &silent
 }
 

@@ -8,14 +8,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 )
 
 func TestStorageFenceGetsTheHistoryOfAVM(t *testing.T) {
 	inWorld(t, func(w *world) {
 		var s inventory
 		for id, name := range []core.NodeName{"a", "b", "c", "d"} {
-			s.hosts = append(s.hosts, &host{Offer: oned.Offer{Host: oned.Host{ID: id}}, machine: power.Machine{Name: name}})
+			s.hosts = append(s.hosts, &host{Offer: oned.Offer{Host: oned.Host{ID: id}}, machine: hoststate.Machine{Name: name}})
 		}
 		for state, want := range map[string]string{"RUNNING": "[c] [a b c]", "MIGRATE": "[b c] [a b c]"} {
 			d := w.addVM(state, n1).Details

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
+	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
 )
 
 const deadBMC = "nothing (timeout)"

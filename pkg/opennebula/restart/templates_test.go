@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 )
 
 // xmlCloud is an oned with the hosts n1 to n3, and one running VM on n1 whose first disk is on Ceph.

@@ -9,10 +9,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // Unmanaged is a cloud that keepone does not run.
@@ -40,7 +40,7 @@ func (u Unmanaged) Protection(ctx context.Context) (opennebula.ProtectionReport,
 		return opennebula.ProtectionReport{}, err
 	}
 	for i := range forecast.Hosts {
-		forecast.Hosts[i].Machine = power.Machine{} // so that every host is inspected
+		forecast.Hosts[i].Machine = hoststate.Machine{} // so that every host is inspected
 	}
 	inspector := protection.Inspector{Reach: u.reachUnlessSilent}
 	in := protection.Input{Inspected: inspector.Inspect(ctx, forecast), Unmanaged: &protection.Unmanaged{CephStops: u.CephStops}}
@@ -71,7 +71,7 @@ func (u Unmanaged) read(ctx context.Context) (*inventory, error) {
 		return nil, err
 	}
 	for _, offer := range u.Hosts {
-		h := &host{Offer: offer, machine: power.Machine{Name: core.NodeName(offer.Name), State: power.Up}}
+		h := &host{Offer: offer, machine: hoststate.Machine{Name: core.NodeName(offer.Name), State: hoststate.Up}}
 		if !u.Silent[offer.ID] {
 			h.response = response{askedAt: s.now, domains: libvirt.Domains{}}
 		}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file enters the decisions of a pass into the row of a loss.
@@ -70,7 +70,7 @@ func updateWithoutHost(s *inventory, l *loss) pace {
 		vms = append(vms, s.activeOn(h)...)
 	}
 	switch {
-	case len(vms) > 0 && l.machine.State != power.Up:
+	case len(vms) > 0 && l.machine.State != hoststate.Up:
 		l.Obstacle = fmt.Sprintf("keepone starts no VM of %s, because its name matches several hosts in OpenNebula: %s",
 			l.machine.Name, core.Truncate(strings.Join(candidates, ", "), maxReason))
 		l.Advice = "Set host_name for it in the cluster document"
@@ -93,7 +93,7 @@ func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *inve
 			isBusy = true
 		}
 	}
-	if l.machine.State == power.Silent {
+	if l.machine.State == hoststate.Silent {
 		r.updateSilentAgain(ctx, state, s, l)
 	}
 	if l.machine.IsCutOff() {

@@ -8,23 +8,23 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // n1 was lost with VM 0. If the loss is closed too early, or needs no further pass, nobody starts that VM.
 func TestWhenALossIsClosedAndWhenItNeedsAnotherPass(t *testing.T) {
 	type change func(*Restarter, *inventory, *loss)
-	inState := func(state power.State) change {
+	inState := func(state hoststate.State) change {
 		return func(_ *Restarter, _ *inventory, l *loss) { l.machine.State, l.host.machine.State = state, state }
 	}
 	var (
-		up         = inState(power.Up)
+		up         = inState(hoststate.Up)
 		returned   = func(_ *Restarter, _ *inventory, l *loss) { l.Return = opennebula.ReturnDone }
 		closed     = func(_ *Restarter, _ *inventory, l *loss) { l.close() }
 		left       = func(_ *Restarter, _ *inventory, l *loss) { l.Pending, l.Left = nil, []int{0} }
 		empty      = func(_ *Restarter, _ *inventory, l *loss) { l.Pending = nil }
-		unproven   = func(_ *Restarter, _ *inventory, l *loss) { l.Down, l.machine.State = 0, power.Unknown }
+		unproven   = func(_ *Restarter, _ *inventory, l *loss) { l.Down, l.machine.State = 0, hoststate.Unknown }
 		notAHost   = func(_ *Restarter, _ *inventory, l *loss) { l.host = nil }
 		removed    = func(_ *Restarter, _ *inventory, l *loss) { l.isRemoved = true }
 		ambiguous  = func(_ *Restarter, s *inventory, _ *loss) { s.hosts[n1].sharesNameOf = "n1" }
@@ -47,7 +47,7 @@ func TestWhenALossIsClosedAndWhenItNeedsAnotherPass(t *testing.T) {
 		"the VM runs again":               {plan: runs, open: true},
 		"the VM was deleted":              {open: true},
 		"connections are still closed":    {changes: []change{hasLogins}, plan: runs, next: paceWatch, open: true},
-		"the host may be booting":         {changes: []change{inState(power.Unknown), returned}, plan: runs, next: paceWatch, open: true},
+		"the host may be booting":         {changes: []change{inState(hoststate.Unknown), returned}, plan: runs, next: paceWatch, open: true},
 		"a shutdown is being finished":    {changes: []change{left}, plan: isShutDown, next: paceBusy, open: true},
 		"the VM stays off":                {changes: []change{left}, plan: plan{0: {outcome: leftOff}}, open: true},
 		"the VM that stays off is gone":   {changes: []change{left}, open: true},

@@ -1,0 +1,88 @@
+package drain
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
+)
+
+func TestHowAVMLeaves(t *testing.T) {
+	const toN2, byScheduler = "vm.migrate 1 2 1 1 -1 0", "vm.action resched 1"
+	const vdcWithN3 = "<VDC><HOSTS><HOST><HOST_ID>3</HOST_ID></HOST></HOSTS></VDC>"
+	for name, c := range map[string]struct {
+		change func(*accesstest.Oned, *accesstest.VM)
+		want   []string
+	}{
+		"live": {func(*accesstest.Oned, *accesstest.VM) {}, []string{toN2}},
+		"the live migration fails": {
+			func(_ *accesstest.Oned, vm *accesstest.VM) { vm.FailsLive = true }, []string{toN2, byScheduler},
+		},
+		"its host is in a VDC that lacks the other one": {
+			func(o *accesstest.Oned, _ *accesstest.VM) { o.VDCs = vdcWithN3 }, []string{byScheduler},
+		},
+		"the other host has just booted": {func(o *accesstest.Oned, _ *accesstest.VM) {
+			o.Host(2).State = oned.HostInit
+			time.AfterFunc(time.Minute, func() { o.Change(func() { o.Host(2).State = oned.HostMonitored }) })
+		}, []string{toN2}},
+	} {
+		accesstest.InBubble(t, name, func(t *testing.T) {
+			s, _, cloud := newCloud(t, "")
+			cloud.Host(3).State = oned.HostDisabled
+			c.change(cloud, cloud.Add(3, oned.LCMRunning))
+			var said []string
+			order := guestOrder{Service: "one", Node: "n3", For: time.Hour}
+			moved, err := s.moveGuestsHere(t.Context(), "root", order, func(text string) { said = append(said, text) })
+			accesstest.Expect(t, cloud.Taken(), err, c.want...)
+			isTold := strings.Contains(strings.Join(said, "\n"), "vm1 can't migrate live")
+			if moved.Moved != 1 || isTold != slices.Contains(c.want, byScheduler) {
+				t.Errorf("%+v, with the progress %q", moved, said)
+			}
+		})
+	}
+}
+
+func TestOnlyAFewVMsMigrateAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		const vms = 3 * plannedAtOnce
+		for range vms {
+			cloud.Add(3, oned.LCMRunning)
+		}
+		most := 0
+		order := guestOrder{Service: "one", Node: "n3", For: time.Hour}
+		moved, err := s.moveGuestsHere(t.Context(), "root", order, func(string) { most = max(most, strings.Count(cloud.Where(), "MIGRATE")) })
+		if err != nil || moved.Moved != vms || most != liveAtOnce {
+			t.Errorf("%+v, %v, with up to %d at once", moved, err, most)
+		}
+	})
+}
+
+// OpenNebula would start the VM on the new host, beside a copy that may still run (I3).
+func TestVMThatHasBecomeUnknownIsNotMigrated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		vm := cloud.Add(3, oned.LCMRunning)
+		e := newEvacuation(s)
+		guests := accesstest.Must(e.listGuests(t.Context()))
+		cloud.Change(func() { vm.LCM = oned.LCMUnknown })
+		err := e.migrateLive(t.Context(), guests[0], 2)
+		accesstest.Expect(t, cloud.Taken(), err)
+	})
+}
+
+// The scheduler would start it a second time, too (I3).
+func TestUnknownVMIsNotLeftToTheScheduler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		cloud.Host(2).State = oned.HostDisabled
+		cloud.Host(3).State = oned.HostDisabled
+		cloud.Add(3, oned.LCMUnknown)
+		_, err := evacuate(t.Context(), s, time.Hour)
+		accesstest.Expect(t, cloud.Taken(), err)
+	})
+}

@@ -1,0 +1,35 @@
+// Package drain migrates the VMs of a node that is drained, and returns its host to use afterwards. It also predicts which
+// VMs can't migrate, and makes a planned move of the front-end wait for OpenNebula's operations.
+package drain
+
+import (
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+)
+
+// Server drains hosts for the front-ends of one node.
+type Server struct {
+	*access.Daemon
+
+	evacuations evacuationRecords
+	undrains    undrains
+}
+
+// Handle adds drains and their predictions to the server of requests.
+func (s *Server) Handle() {
+	s.RemovalChecks = append(s.RemovalChecks, s.checkRemoval)
+	s.Remarks = append(s.Remarks, s.remark)
+	s.Quiesce = s.awaitOperations
+	requests.Handle(s.Server, opennebula.MethodGuests, rpc.AccessChange, s.moveGuests)
+	requests.Handle(s.Server, opennebula.MethodReturnHost, rpc.AccessChange, s.returnHost)
+	requests.Handle(s.Server, opennebula.MethodDomains, rpc.AccessChange, s.allDomains)
+	requests.Handle(s.Server, opennebula.MethodPredictMigration, rpc.AccessChange, s.predictMigration)
+	requests.HandleWork(s.Server, workCountGuests, s.countGuestsHere)
+	requests.HandleWork(s.Server, workListOperations, s.listOperationsHere)
+	requests.HandleWork(s.Server, workMoveGuests, s.moveGuestsHere)
+	requests.HandleWork(s.Server, workEnableHost, s.enableHostHere)
+	requests.HandleWork(s.Server, workAllDomains, s.allDomainsHere)
+	requests.HandleWork(s.Server, workPredictMigration, s.predictMigrationHere)
+}

@@ -1,0 +1,41 @@
+// Package hostfence fences the hosts of a front-end, after it has checked that they are lost. It also serves the socket of
+// OpenNebula's host hook, and manages the guards of standalone hosts.
+package hostfence
+
+import (
+	"github.com/keepone-ha/keepone/pkg/admin/plugin"
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
+)
+
+// Server fences hosts for the front-ends of one node.
+type Server struct {
+	*access.Daemon
+
+	hostFences hostFences // requested by front-ends here
+	workingVMs workingVMs
+}
+
+// Handle adds the requests about guards and fence devices to the server of requests.
+func (s *Server) Handle() {
+	requests.Handle(s.Server, opennebula.MethodHostGuard, rpc.AccessChange, s.hostGuard)
+	requests.HandleWork(s.Server, workReachesDevice, s.reachesDeviceHere)
+	requests.HandleWork(s.Server, workHostView, s.hostViewHere)
+}
+
+// Register adds the sockets of the host hook and the storage fences to a daemon.
+func (s *Server) Register(d *plugin.Daemon) {
+	d.Loops = append(d.Loops, s.KeepStorageFences) // a node that is cut off may never get a current State
+	d.Impact = s.ImpactOf
+	sockets := &hostSockets{
+		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},
+		handler: func(name core.ServiceName) hostsocket.Handler { return hostRequests{s, name} },
+	}
+	d.WhenCurrent(s.forgetGuards, sockets.run)
+	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnUnconnected.Set(&own.Extra, sockets.unconnected.list()) })
+}

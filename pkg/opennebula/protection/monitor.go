@@ -1,0 +1,287 @@
+package protection
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
+	"github.com/keepone-ha/keepone/pkg/status"
+)
+
+// Cluster is the replicated State with its clock.
+type Cluster interface {
+	table.Cluster
+	Now() core.Time
+}
+
+// Config connects a Monitor with its daemon.
+type Config struct {
+	Node    core.NodeName
+	Cluster Cluster
+	// Read reads a front-end on this node, and returns the result of Assess.
+	Read func(context.Context, core.ServiceName) (opennebula.ProtectionReport, error)
+	// ListVMs returns the short form of the VMs of a front-end on this node.
+	ListVMs func(context.Context, core.ServiceName) ([]oned.VM, error)
+	// HasPlan reports whether a roll or a power plan is under way.
+	HasPlan func(*core.State) bool
+	Log     *slog.Logger
+}
+
+// Monitor keeps the protection of the front-ends on this node up to date.
+type Monitor struct {
+	Config
+	turn chan struct{} // holds one token, so that one reading runs at a time
+
+	mu       sync.Mutex
+	readings map[core.ServiceName]reading
+
+	listedAt map[core.ServiceName]time.Time // of the last search for VMs that have started. Only Run uses it
+}
+
+// reading is the newest result for a front-end. The zero value is due immediately.
+type reading struct {
+	report opennebula.ProtectionReport
+	basis  string
+	began  core.Time
+	trends map[int]trend
+
+	ended    time.Time
+	rest     time.Duration // after its end, before which only a change of the cluster justifies a request for another one
+	interval time.Duration // after its end, until the next regular one
+}
+
+const (
+	// tick is how often the Monitor checks whether a reading is due. That costs no call.
+	tick = 5 * time.Second
+	// firstInterval follows a change of the cluster, because OpenNebula and the tests of BMCs lag behind State. It doubles
+	// up to opennebula.ProtectionInterval.
+	firstInterval = 30 * time.Second
+	// The rest after a reading is restFactor times its duration, and at least minRest. That limits the load that a script
+	// with `keepone vm list` can cause.
+	restFactor = 10
+	minRest    = 2 * time.Second
+	// A caller that watches gets a new reading after watchFactor rests, so it costs at most 1% of the time.
+	watchFactor = 10
+	// The search for VMs that have started is repeated after searchFactor rests, and at least minSearchPause. A new VM does not
+	// start elsewhere after a storage fence until a reading has inspected it.
+	searchFactor   = 3
+	minSearchPause = 10 * time.Second
+	// commitTimeout covers an election.
+	commitTimeout = 10 * time.Second
+)
+
+// NewMonitor returns a Monitor without readings.
+func NewMonitor(c Config) *Monitor {
+	m := &Monitor{Config: c, turn: make(chan struct{}, 1), readings: map[core.ServiceName]reading{}, listedAt: map[core.ServiceName]time.Time{}}
+	m.turn <- struct{}{}
+	return m
+}
+
+// Run takes the regular readings until ctx is canceled.
+func (m *Monitor) Run(ctx context.Context) {
+	for clock.Pause(ctx, tick) == nil {
+		state, _ := m.Cluster.Watch()
+		m.forgetOthers(&state)
+		for _, service := range state.ServiceNames() {
+			if m.isDue(ctx, &state, service) {
+				m.readUnlessRestarting(ctx, service)
+			}
+		}
+	}
+}
+
+// readUnlessRestarting takes a regular reading, and gives it up if a host is lost meanwhile. The reading is then still due.
+func (m *Monitor) readUnlessRestarting(ctx context.Context, service core.ServiceName) {
+	ctx, cancel := clock.WithCancel(ctx)
+	defer clock.Go(ctx, func(ctx context.Context) {
+		for {
+			state, changed := m.Cluster.Watch()
+			if opennebula.IsRestarting(&state, service, m.Cluster.Now()) {
+				cancel()
+			}
+			if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+				return
+			}
+		}
+	})()
+	defer cancel()
+	_, _ = m.Report(ctx, service) // it fails only if ctx is canceled
+}
+
+func (m *Monitor) holds(state *core.State, service core.ServiceName) bool {
+	g := state.Services[service].Grant
+	return g != nil && g.Node == m.Node && g.Phase == core.PhaseRunning
+}
+
+// forgetOthers drops the readings of front-ends that do not run here any more.
+func (m *Monitor) forgetOthers(state *core.State) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for service := range m.readings {
+		if !m.holds(state, service) {
+			delete(m.readings, service)
+		}
+	}
+}
+
+func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.ServiceName) bool {
+	if !m.holds(state, service) {
+		return false
+	}
+	if _, restarts := opennebula.Restarts(state, service); !restarts && !opennebula.NeedsSetup(state, service) {
+		return false
+	}
+	last := m.last(service)
+	age := clock.Since(ctx, last.ended)
+	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service)
+	if age < last.rest || opennebula.IsRestarting(state, service, m.Cluster.Now()) {
+		return false
+	}
+	return isOutdated || m.searchStartedVMs(ctx, service, last)
+}
+
+// searchStartedVMs reports whether a VM runs that did not at the last reading. It queries OpenNebula only if a search is due.
+func (m *Monitor) searchStartedVMs(ctx context.Context, service core.ServiceName, last reading) bool {
+	pause := max(searchFactor*last.rest, minSearchPause)
+	isDue := clock.Since(ctx, last.ended) >= pause && clock.Since(ctx, m.listedAt[service]) >= pause
+	if !isDue || last.report.Summary.Unknown != "" {
+		return false
+	}
+	m.listedAt[service] = clock.Now(ctx)
+	ctx, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
+	defer cancel()
+	vms, _ := m.ListVMs(ctx, service) // the next regular reading reports a failure
+	states := map[int]string{}
+	for _, vm := range last.report.VMs {
+		states[vm.ID] = vm.State
+	}
+	return slices.ContainsFunc(vms, func(vm oned.VM) bool {
+		state := vmstate.OfListed(vm)
+		return state.Phase == vmstate.Running && states[vm.ID] != state.Name
+	})
+}
+
+func (m *Monitor) last(service core.ServiceName) reading {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.readings[service]
+}
+
+// Readings returns the newest summary of each front-end, or nil if there is none. It does not wait.
+func (m *Monitor) Readings() map[core.ServiceName]opennebula.ProtectionReading {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.readings) == 0 {
+		return nil
+	}
+	all := map[core.ServiceName]opennebula.ProtectionReading{}
+	for service, r := range m.readings {
+		all[service] = opennebula.ProtectionReading{Summary: r.report.Summary, At: r.began, Basis: r.basis}
+	}
+	return all
+}
+
+// Report returns the current protection of a front-end on this node. It reads OpenNebula unless it has just done so.
+// The report of a failed reading has Summary.Unknown set. The caller must not change the report's lists.
+func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (opennebula.ProtectionReport, error) {
+	if _, _, err := clock.Receive(ctx, m.turn); err != nil {
+		return opennebula.ProtectionReport{}, fmt.Errorf("wait for another reading of OpenNebula: %w", err)
+	}
+	defer func() { m.turn <- struct{}{} }()
+	state, _ := m.Cluster.Watch()
+	current := m.last(service)
+	isFresh := clock.Since(ctx, current.ended) < current.rest && current.basis == opennebula.ProtectionBasis(&state, service)
+	if !isFresh {
+		current = m.read(ctx, &state, service, current)
+		if err := ctx.Err(); err != nil { // a canceled request says nothing about OpenNebula
+			return opennebula.ProtectionReport{}, err
+		}
+		m.mu.Lock()
+		m.readings[service] = current
+		m.mu.Unlock()
+		m.notify(ctx, service, current)
+	}
+	return m.reportOf(current), nil
+}
+
+// Watch is Report for a caller that repeats its request. It returns the last reading unless that is much older than it took.
+func (m *Monitor) Watch(ctx context.Context, service core.ServiceName) (opennebula.ProtectionReport, error) {
+	state, _ := m.Cluster.Watch()
+	last := m.last(service)
+	age := clock.Since(ctx, last.ended)
+	isCurrent := age < min(watchFactor*last.rest, opennebula.ProtectionInterval) && last.basis == opennebula.ProtectionBasis(&state, service)
+	isRestarting := opennebula.IsRestarting(&state, service, m.Cluster.Now())
+	if !isCurrent && age >= last.rest && !isRestarting {
+		m.readUnlessRestarting(ctx, service)
+		last = m.last(service)
+	}
+	if last.ended.IsZero() {
+		return opennebula.ProtectionReport{Summary: opennebula.UnknownProtection(service, "keepone is restarting VMs")}, ctx.Err()
+	}
+	return m.reportOf(last), nil
+}
+
+func (m *Monitor) reportOf(r reading) opennebula.ProtectionReport {
+	r.report.At, r.report.Basis = r.began, r.basis
+	r.report.Summary.Age = status.Seconds(m.Cluster.Now().Sub(r.began))
+	return r.report
+}
+
+// read returns the reading that follows last.
+func (m *Monitor) read(ctx context.Context, state *core.State, service core.ServiceName, last reading) reading {
+	next := reading{basis: opennebula.ProtectionBasis(state, service), began: m.Cluster.Now(), trends: last.trends}
+	began := clock.Now(ctx)
+	limited, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
+	defer cancel()
+	found, err := m.Read(limited, service)
+	next.ended = clock.Now(ctx)
+	next.rest = min(max(restFactor*next.ended.Sub(began), minRest), opennebula.ProtectionInterval)
+	next.interval = min(2*last.interval, opennebula.ProtectionInterval)
+	if next.basis != last.basis {
+		next.interval = firstInterval
+	}
+	if err != nil {
+		if last.report.Summary.Unknown == "" && ctx.Err() == nil {
+			m.Log.Warn("can't check the protection of the VMs", "service", string(service), "err", err)
+			next.interval = firstInterval
+		}
+		next.rest = min(next.rest, firstInterval) // a timeout takes long, but costs little
+		next.report.Summary = opennebula.UnknownProtection(service, err.Error())
+		return next
+	}
+	next.report = found
+	c := circumstancesOf(state, found.Hosts, m.HasPlan(state))
+	c.needsSetup = opennebula.NeedsSetup(state, service)
+	next.trends, next.report.Summary.AtRisk = nextTrends(last.trends, found.VMs, c, next.began)
+	if next.basis != last.basis && found.Summary.VMs.Protected < found.Summary.VMs.Wanted() { // often only for some seconds
+		next.interval = tick
+	}
+	return next
+}
+
+// notify commits the event that a reading makes due. After a failure the next reading tries again.
+func (m *Monitor) notify(ctx context.Context, service core.ServiceName, r reading) {
+	if r.report.Summary.Unknown != "" { // its empty list would look as if all VMs were deleted
+		return
+	}
+	limited, cancel := clock.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	_, err := table.Commit(limited, m.Cluster, func(state *core.State) (core.Command, error) {
+		if r.basis != opennebula.ProtectionBasis(state, service) { // planned work or a failover has begun meanwhile
+			return nil, nil
+		}
+		return noticeCommand(state, service, r.report.VMs, r.trends, r.began)
+	})
+	if err != nil && ctx.Err() == nil {
+		m.Log.Warn("unprotected VMs were not added to the history", "service", string(service), "err", err)
+	}
+}

@@ -1,0 +1,32 @@
+// Package vmpower starts and stops VMs. It shuts them down for a power outage, and runs package restart and the readings of
+// package protection in the daemon.
+package vmpower
+
+import (
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostfence"
+)
+
+// Server starts and stops the VMs of the front-ends of one node.
+type Server struct {
+	*access.Daemon
+	Fencer *hostfence.Server
+
+	stops stopMemories
+	files fileKeepers
+}
+
+// Handle adds the shutdown and the start of VMs, and the forecast of restarts, to the server of requests.
+func (s *Server) Handle() {
+	requests.Handle(s.Server, opennebula.MethodSwitchGuests, rpc.AccessChange, s.switchGuests)
+	requests.Handle(s.Server, opennebula.MethodStopGuests, rpc.AccessChange, s.stopGuests)
+	requests.Handle(s.Server, opennebula.MethodForecast, rpc.AccessRead, s.forecast)
+	requests.HandleWork(s.Server, workSwitchGuests, s.switchGuestsHere)
+	requests.HandleWork(s.Server, workListGuests, s.listGuestsHere)
+	requests.HandleWork(s.Server, workPowerOffGuests, s.powerOffGuestsHere)
+	requests.HandleWork(s.Server, workHypervisor, s.hypervisorHere)
+	requests.HandleWork(s.Server, workForecast, s.forecastHere)
+}
