@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
@@ -21,6 +21,6 @@ var Views = []status.Feature{
 	pacemaker.Status,
 	notify.Status,
 	availability.Status,
-	planned.Status,
+	plan.Status,
 	cephsetup.Status,
 }

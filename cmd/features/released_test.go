@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -23,8 +23,8 @@ var outputs = map[string]any{
 	"what-if": report.WhatIf{}, "status without a daemon": report.LocalStatus{},
 	"volume backup list": volume.BackupList{}, "volume snapshot list": volume.SnapshotList{}, "web token list": web.TokenList{},
 	"notify list": notify.Targets{}, "opennebula setup": opennebula.SetupChecks{}, "opennebula reconcile": opennebula.Repairs{},
-	"explain": report.Explanation{}, "history --summary": availability.Summary{}, "power status": planned.PowerReport{},
-	"roll status": planned.RollReport{}, "vm list": opennebula.VMList{}, "host list": opennebula.HostList{},
+	"explain": report.Explanation{}, "history --summary": availability.Summary{}, "power status": plan.PowerReport{},
+	"roll status": plan.RollReport{}, "vm list": opennebula.VMList{}, "host list": opennebula.HostList{},
 	"history --incidents": notify.IncidentList{}, "assess": assess.Report{},
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // followPlan polls the cluster and prints each new line that describe returns, until the plan is finished. It tolerates
@@ -50,8 +50,8 @@ func powerCommand(c *console.Console) *cobra.Command {
 		Example: "keepone power status",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		snapshot, err := c.Snapshot(cmd.Context())
-		r := planned.NewPowerReport(snapshot)
-		return result{value: r, text: func(w io.Writer, s terminal.Style) error { return planned.PowerText(w, r, s) }}, err
+		r := plan.NewPowerReport(snapshot)
+		return result{value: r, text: func(w io.Writer, s terminal.Style) error { return plan.PowerText(w, r, s) }}, err
 	})
 	off := &cobra.Command{
 		Use:   "off",
@@ -62,7 +62,7 @@ func powerCommand(c *console.Console) *cobra.Command {
 			"stopped.",
 		Example: "keepone power off",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return stopCluster(cmd.Context(), c, planned.PowerOff{}, "Every virtual machine and every service will be stopped, and all nodes will be powered off.")
+			return stopCluster(cmd.Context(), c, plan.PowerOff{}, "Every virtual machine and every service will be stopped, and all nodes will be powered off.")
 		},
 	}
 	on := &cobra.Command{
@@ -81,7 +81,7 @@ func powerCommand(c *console.Console) *cobra.Command {
 				return powerOnMachine(cmd.Context(), c, core.NodeName(args[0]))
 			}
 			var text string
-			if err := c.CallAndFollow(cmd.Context(), planned.MethodPowerOn, struct{}{}, &text); err != nil {
+			if err := c.CallAndFollow(cmd.Context(), plan.MethodPowerOn, struct{}{}, &text); err != nil {
 				return err
 			}
 			c.Printf("%s.\n", text)
@@ -111,13 +111,13 @@ func drillPowerCommand(c *console.Console) *cobra.Command {
 			"the front-end are down during the drill.",
 		Example: "keepone drill power",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return stopCluster(cmd.Context(), c, planned.PowerOff{Drill: true}, "Every virtual machine and every service will be stopped, and started again.")
+			return stopCluster(cmd.Context(), c, plan.PowerOff{Drill: true}, "Every virtual machine and every service will be stopped, and started again.")
 		},
 	}
 }
 
 // stopCluster requests an orderly shutdown after a confirmation, and follows it until it is finished.
-func stopCluster(ctx context.Context, c *console.Console, request planned.PowerOff, consequence string) error {
+func stopCluster(ctx context.Context, c *console.Console, request plan.PowerOff, consequence string) error {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
 		return err
@@ -125,21 +125,21 @@ func stopCluster(ctx context.Context, c *console.Console, request planned.PowerO
 	if err := confirmDrill(ctx, c, consequence, snapshot.State.Spec.Cluster); err != nil {
 		return err
 	}
-	if err := c.CallAndFollow(ctx, planned.MethodPowerOff, request, &struct{}{}); err != nil {
+	if err := c.CallAndFollow(ctx, plan.MethodPowerOff, request, &struct{}{}); err != nil {
 		return err
 	}
 
-	previousOutcome := planned.CurrentPower(&snapshot.State).Last
+	previousOutcome := plan.CurrentPower(&snapshot.State).Last
 	var outcome string
 	var failed bool
 	err = followPlan(ctx, c, "the shutdown", func(s api.Snapshot) (string, bool) {
-		switch p := planned.CurrentPower(&s.State); {
+		switch p := plan.CurrentPower(&s.State); {
 		case p.Order == nil && p.Last == previousOutcome:
 			return "the request is being committed", false
 		case p.Order == nil:
 			outcome = p.Last
 			failed = p.LastFailed
-		case p.Order.Step == planned.StepOff:
+		case p.Order.Step == plan.StepOff:
 			outcome = strings.Join(append([]string{"everything has stopped, and the nodes are powering off"}, p.Order.Notes...), ". ")
 			failed = len(p.Order.Notes) > 0
 		default:

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // rollOptions are the options that the roll commands share.
@@ -35,7 +35,7 @@ func (o rollOptions) textConsole(c *console.Console) *console.Console {
 }
 
 func rollCommand(c *console.Console) *cobra.Command {
-	var request planned.StartRoll
+	var request plan.StartRoll
 	var options rollOptions
 	var upgrade bool
 	var unmovable string
@@ -55,7 +55,7 @@ func rollCommand(c *console.Console) *cobra.Command {
 			return err
 		}
 		request.Command = args
-		request.Unmovable = planned.UnmovablePolicy(unmovable)
+		request.Unmovable = plan.UnmovablePolicy(unmovable)
 		lacksDash := len(args) > 0 && cmd.ArgsLenAtDash() != 0
 		hasNothingToDo := len(args) == 0 && !request.Reboot && !upgrade
 		switch {
@@ -64,17 +64,17 @@ func rollCommand(c *console.Console) *cobra.Command {
 				"For a roll in progress, use `keepone roll status`, `keepone roll resume` or `keepone roll stop`"))
 		case len(args) > 0 && upgrade:
 			return console.WrongUsage(errors.New("specify --upgrade or a command, not both"))
-		case !slices.Contains(planned.UnmovablePolicies, request.Unmovable):
+		case !slices.Contains(plan.UnmovablePolicies, request.Unmovable):
 			return console.WrongUsage(fmt.Errorf("unknown value %q of --unmovable: it must be refuse, stop or wait", unmovable))
 		case upgrade:
-			request.Command = planned.UpgradeCommand()
+			request.Command = plan.UpgradeCommand()
 		}
 		return startRoll(cmd.Context(), c, request, options)
 	}
 	cmd.Flags().BoolVar(&upgrade, "upgrade", false, "upgrade the packages with apt, and keep changed configuration files")
 	cmd.Flags().BoolVar(&request.Reboot, "reboot", false, "reboot each node, even if the update does not require it")
 	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only show the plan, and the VMs that can't migrate")
-	cmd.Flags().StringVar(&unmovable, "unmovable", string(planned.UnmovableRefuse),
+	cmd.Flags().StringVar(&unmovable, "unmovable", string(plan.UnmovableRefuse),
 		"`name` of the policy for VMs that can't migrate: refuse, stop or wait")
 	completeFlag(cmd, "unmovable", oneOf("refuse", "stop", "wait"))
 	durationFlag(cmd, &request.CommandLimit, "command-timeout", time.Hour, "`duration` after which the command is killed")
@@ -94,17 +94,17 @@ func rollStatusCommand(c *console.Console) *cobra.Command {
 		Args:    cobra.NoArgs,
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		snapshot, err := c.Snapshot(cmd.Context())
-		r := planned.CurrentRoll(&snapshot.State)
+		r := plan.CurrentRoll(&snapshot.State)
 		return result{
-			value:    planned.NewRollReport(r),
-			text:     func(w io.Writer, style terminal.Style) error { return planned.RollText(w, r, style) },
-			problems: r.State() == planned.RollHalted,
+			value:    plan.NewRollReport(r),
+			text:     func(w io.Writer, style terminal.Style) error { return plan.RollText(w, r, style) },
+			problems: r.State() == plan.RollHalted,
 		}, err
 	})
 }
 
 func resumeRollCommand(c *console.Console) *cobra.Command {
-	var request planned.ResumeRoll
+	var request plan.ResumeRoll
 	var options rollOptions
 	cmd := &cobra.Command{
 		Use:     "resume",
@@ -113,7 +113,7 @@ func resumeRollCommand(c *console.Console) *cobra.Command {
 		Example: "keepone roll resume",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return changeRoll(cmd.Context(), c, planned.MethodResumeRoll, request, options)
+			return changeRoll(cmd.Context(), c, plan.MethodResumeRoll, request, options)
 		},
 	}
 	cmd.Flags().BoolVar(&request.Accept, "accept", false, "accept the current problems, and stop waiting for VMs that do not start")
@@ -132,7 +132,7 @@ func stopRollCommand(c *console.Console) *cobra.Command {
 		Example: "keepone roll stop",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return changeRoll(cmd.Context(), c, planned.MethodStopRoll, struct{}{}, options)
+			return changeRoll(cmd.Context(), c, plan.MethodStopRoll, struct{}{}, options)
 		},
 	}
 	noWaitFlag(cmd, &options.noWait)
@@ -141,40 +141,40 @@ func stopRollCommand(c *console.Console) *cobra.Command {
 }
 
 // startRoll shows the plan, and starts the roll after a confirmation.
-func startRoll(ctx context.Context, c *console.Console, request planned.StartRoll, options rollOptions) error {
+func startRoll(ctx context.Context, c *console.Console, request plan.StartRoll, options rollOptions) error {
 	text := options.textConsole(c)
 	dry := request
 	dry.DryRun = true
-	var plan planned.Roll
-	if err := text.CallAndFollow(ctx, planned.MethodRoll, dry, &plan); err != nil {
+	var pl plan.Roll
+	if err := text.CallAndFollow(ctx, plan.MethodRoll, dry, &pl); err != nil {
 		return err
 	}
-	if plan.Forecast == nil && request.Unmovable == planned.UnmovableStop {
+	if pl.Forecast == nil && request.Unmovable == plan.UnmovableStop {
 		return fmt.Errorf("%w: keeponed on this node is an older version, which does not know --unmovable. Run `systemctl restart keeponed`", console.ErrRefused)
 	}
 	var err error
 	if request.DryRun && options.isJSON() {
-		err = c.PrintJSON(planned.NewRollReport(plan))
+		err = c.PrintJSON(plan.NewRollReport(pl))
 	} else {
-		err = planned.PlanText(text.Out, plan, text.Style())
+		err = plan.PlanText(text.Out, pl, text.Style())
 	}
 	switch {
 	case err != nil:
 		return err
-	case plan.Forecast != nil && plan.Forecast.Refusal != "":
-		return fmt.Errorf("%w: %s", console.ErrRefused, plan.Forecast.Refusal)
+	case pl.Forecast != nil && pl.Forecast.Refusal != "":
+		return fmt.Errorf("%w: %s", console.ErrRefused, pl.Forecast.Refusal)
 	case request.DryRun:
 		return nil
 	}
 	consequence := "Each node leaves the cluster for a while, and each service moves."
-	if request.Unmovable == planned.UnmovableStop {
+	if request.Unmovable == plan.UnmovableStop {
 		consequence += " Virtual machines that can't migrate are shut down."
 	}
 	text.Printf("\n")
 	if err := c.Confirm(ctx, consequence); err != nil {
 		return err
 	}
-	return changeRoll(ctx, c, planned.MethodRoll, request, options)
+	return changeRoll(ctx, c, plan.MethodRoll, request, options)
 }
 
 // changeRoll sends a request, and then prints each step of the roll until it finishes or halts.
@@ -183,7 +183,7 @@ func changeRoll(ctx context.Context, c *console.Console, method string, request 
 		return err
 	}
 	text := options.textConsole(c)
-	var r planned.Roll
+	var r plan.Roll
 	if err := text.CallAndFollow(ctx, method, request, &r); err != nil {
 		return err
 	}
@@ -193,16 +193,16 @@ func changeRoll(ctx context.Context, c *console.Console, method string, request 
 		}
 	}
 	if options.isJSON() {
-		if err := c.PrintJSON(planned.NewRollReport(r)); err != nil {
+		if err := c.PrintJSON(plan.NewRollReport(r)); err != nil {
 			return err
 		}
 	}
 	switch {
 	case options.noWait:
 		text.Printf("Accepted. `keepone roll status` shows the progress.\n")
-	case r.State() == planned.RollHalted:
+	case r.State() == plan.RollHalted:
 		return fmt.Errorf("%w: %s. After the repair: `keepone roll resume`. To cancel it: `keepone roll stop`", console.ErrFailed, r.Progress())
-	case r.State() == planned.RollStopped && (method != planned.MethodStopRoll || len(r.StoppedVMs) > 0):
+	case r.State() == plan.RollStopped && (method != plan.MethodStopRoll || len(r.StoppedVMs) > 0):
 		return fmt.Errorf("%w: %s", console.ErrFailed, r.Ended)
 	default:
 		text.Printf("Done: %s.\n", r.Ended)
@@ -211,11 +211,11 @@ func changeRoll(ctx context.Context, c *console.Console, method string, request 
 }
 
 // followRoll prints each step of a roll, and updates r until it has finished or halted.
-func followRoll(ctx context.Context, c *console.Console, r *planned.Roll) error {
+func followRoll(ctx context.Context, c *console.Console, r *plan.Roll) error {
 	requested := *r
 	isReplaced := false
 	err := followPlan(ctx, c, "the roll", func(s api.Snapshot) (string, bool) {
-		current := planned.CurrentRoll(&s.State)
+		current := plan.CurrentRoll(&s.State)
 		switch {
 		case current.Since < requested.Since: // this node's state lags behind the request
 		case current.ID == requested.ID:
@@ -223,7 +223,7 @@ func followRoll(ctx context.Context, c *console.Console, r *planned.Roll) error 
 		default:
 			isReplaced = true
 		}
-		return r.Progress(), isReplaced || !r.Active() || r.State() == planned.RollHalted
+		return r.Progress(), isReplaced || !r.Active() || r.State() == plan.RollHalted
 	})
 	if err == nil && isReplaced {
 		return fmt.Errorf("%w: the roll has finished, and another one has started. `keepone history` shows both", console.ErrUnknown)

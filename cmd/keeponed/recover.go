@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/planned/steward"
+	"github.com/keepone-ha/keepone/pkg/power/daemon"
 )
 
 // runRecover does the work of `keepone recover`: it makes this node the only voter in its log. The
@@ -40,7 +40,7 @@ func runRecover(path string, stdout io.Writer) error {
 		return fmt.Errorf("keep paused services from continuing: %w", err)
 	}
 	// With its boot record this node would switch on the nodes that the operator has declared lost.
-	if err := os.RemoveAll(filepath.Join(file.DataDir, steward.DarkFile)); err != nil {
+	if err := os.RemoveAll(filepath.Join(file.DataDir, daemon.DarkFile)); err != nil {
 		return fmt.Errorf("remove the boot record: %w", err)
 	}
 	_, err = io.WriteString(stdout, recoverySummary(state, file.Name))

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/whatif"
@@ -85,8 +85,8 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 }
 
 // startNotice returns why this node has not started the cluster yet, or nil.
-func (s *Server) startNotice() *planned.StartNotice {
-	if notice, isStarting := planned.NoticeOfStart(s.Own()); isStarting {
+func (s *Server) startNotice() *plan.StartNotice {
+	if notice, isStarting := plan.NoticeOfStart(s.Own()); isStarting {
 		return &notice
 	}
 	return nil

@@ -21,7 +21,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
@@ -42,7 +42,7 @@ var webMethods = map[string]Role{
 	MethodAddToken: never, MethodListTokens: never, MethodRevokeToken: never, MethodCA: never, Method: never,
 	pacemaker.MethodClaim: never, pacemaker.MethodWake: never, pacemaker.MethodHealth: never, pacemaker.MethodProbe: never, pacemaker.MethodPublish: never,
 	pacemaker.MethodFence: never, api.MethodPower: never, pacemaker.MethodLeader: never,
-	planned.MethodRoll: never, planned.MethodResumeRoll: never, planned.MethodStopRoll: never, planned.MethodPowerOff: never, planned.MethodPowerOn: never,
+	plan.MethodRoll: never, plan.MethodResumeRoll: never, plan.MethodStopRoll: never, plan.MethodPowerOff: never, plan.MethodPowerOn: never,
 	opennebula.MethodSwitchGuests: never, opennebula.MethodReturnHost: never,
 	opennebula.MethodDomains: never, opennebula.MethodPredictMigration: never, opennebula.MethodStopGuests: never,
 	notify.MethodTest: never, opennebula.MethodSetup: never, opennebula.MethodCheck: never, opennebula.MethodForecast: never, opennebula.MethodHostGuard: never,
@@ -245,11 +245,11 @@ func TestVisitorWithoutATokenLearnsOnlyWhyTheStartWaits(t *testing.T) {
 		}
 		return string(text)
 	}
-	planned.OwnUPSes.Set(&own.Extra, []planned.UPS{{Name: "rack@10.0.0.9:3493", State: planned.Mains, Charge: 31}})
+	plan.OwnUPSes.Set(&own.Extra, []plan.UPS{{Name: "rack@10.0.0.9:3493", State: plan.Mains, Charge: 31}})
 	if got := ask(); got != "null" {
 		t.Errorf("a running cluster responds with %s", got)
 	}
-	planned.OwnStart.Set(&own.Extra, &planned.LocalStart{Step: planned.StepCharge, Waits: "rack@10.0.0.9:3493 has 31%", StartAbove: 50})
+	plan.OwnStart.Set(&own.Extra, &plan.LocalStart{Step: plan.StepCharge, Waits: "rack@10.0.0.9:3493 has 31%", StartAbove: 50})
 	if got := ask(); !strings.Contains(got, "31% of the 50%") || !strings.Contains(got, "keepone power on") || strings.Contains(got, "10.0.0.9") {
 		t.Errorf("a node that waits responds with %s", got)
 	}

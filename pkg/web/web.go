@@ -36,7 +36,7 @@ const (
 	MethodLogOut     = "web-logout"      // → nothing
 	MethodCephHealth = "web-ceph-health" // → ceph.Health
 	// MethodStart needs no token, because a node that has booted without a quorum knows none.
-	MethodStart = "web-start" // → *planned.StartNotice
+	MethodStart = "web-start" // → *plan.StartNotice
 )
 
 // Request is a request that the owner of a token makes on the web page.

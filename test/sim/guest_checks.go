@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 const (
@@ -162,7 +162,7 @@ func (c *cloud) isSettled(g *guest) bool {
 
 // isBeingStopped reports whether keepone has requested the VM's shutdown, and does not want it to run yet.
 func isBeingStopped(state *core.State, g *guest) bool {
-	if slices.Contains(planned.CurrentRoll(state).StoppedVMs[service(0)], g.id) {
+	if slices.Contains(plan.CurrentRoll(state).StoppedVMs[service(0)], g.id) {
 		return true
 	}
 	stopped := opennebula.StoppedOf(state, service(0))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // node is one machine with its power, clock, services, guard and daemon.
@@ -54,8 +54,8 @@ type node struct {
 	shutdownTook     time.Duration
 	witnesses        map[*node]core.BootID // the boots that were running when keepone shut it down
 	pausedAt         time.Duration
-	cutAt            time.Duration              // when it last lost its power
-	commands         map[string]*planned.Result // of rolls, in this boot; nil: it runs
+	cutAt            time.Duration           // when it last lost its power
+	commands         map[string]*plan.Result // of rolls, in this boot; nil: it runs
 
 	shells  program           // commands of operators
 	agents  program           // resource agents that Pacemaker runs
@@ -118,7 +118,7 @@ func (n *node) forget() {
 	n.savedLeases, n.guardConf, n.watchdogArmed, n.belied = nil, core.Timing{}, false, false
 	n.guardMembers = core.State{}
 	n.agents.n, n.shells.n, n.view, n.asked = n, n, nil, nil
-	n.leaving, n.commands = false, map[string]*planned.Result{}
+	n.leaving, n.commands = false, map[string]*plan.Result{}
 	n.kept, n.links = map[string][]byte{}, map[string]string{}
 	n.here, n.frozen, n.paused = make([]*holding, n.w.shape.Services), nil, false
 	for i := range n.here {

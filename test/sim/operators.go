@@ -18,7 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
@@ -34,9 +34,9 @@ func (d *daemon) newRequests() *requests.Server {
 		Call:  d.callMember,
 	}
 	d.frontEnd = &opennebuladaemon.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.devices.power.IsOff, ListVMs: d.listVMs, Guests: d.guests()}
-	d.frontEnd.HasPlan = planned.IsActive
+	d.frontEnd.HasPlan = plan.IsActive
 	d.frontEnd.Handle()
-	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, OnBattery: planned.UPSesOnBattery, Jobs: volume.Jobs{
+	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, OnBattery: plan.UPSesOnBattery, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
 		WriteBack: d.writeBack,
 	}}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // eachGuest returns a preparation of all VMs.
@@ -46,7 +46,7 @@ func (p played) wantGuestsBack() {
 
 func (p played) wantInReport(text string) {
 	p.t.Helper()
-	if report := planned.CurrentPower(p.raft.newest()).Last; !strings.Contains(report, text) {
+	if report := plan.CurrentPower(p.raft.newest()).Last; !strings.Contains(report, text) {
 		p.t.Errorf("the report lacks %q: %s", text, report)
 	}
 }
@@ -140,7 +140,7 @@ func TestNodeShutsItsGuestsDownBeforeItGoesOff(t *testing.T) {
 	p := play(t, "plans\nguests 2\nprefer one n2\nat 15s libvirt-hangs n3\nat 20s battery-low for 2m\nrun 5m", func(w *World) {
 		var watch func()
 		watch = func() {
-			if stepOf(w.order()) == planned.StepStopServices {
+			if stepOf(w.order()) == plan.StepStopServices {
 				w.cloud.hosts[2].libvirtHangs = false
 				return
 			}

@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/planned"
-	"github.com/keepone-ha/keepone/pkg/planned/steward"
+	"github.com/keepone-ha/keepone/pkg/plan"
+	powerdaemon "github.com/keepone-ha/keepone/pkg/power/daemon"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	realceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -38,17 +38,17 @@ const (
 
 // planCommands need a cluster with `plans`.
 var planCommands = []command{
-	{name: "ask-roll", begin: operates(planned.MethodRoll, planned.StartRoll{Reboot: true, CommandLimit: time.Minute, WaitLimit: time.Minute})},
-	{name: "ask-roll-command", begin: operates(planned.MethodRoll, planned.StartRoll{Command: []string{"update"}, CommandLimit: time.Minute, WaitLimit: time.Minute})},
-	{name: "ask-power-off", begin: operates(planned.MethodPowerOff, planned.PowerOff{})},
-	{name: "ask-power-drill", begin: operates(planned.MethodPowerOff, planned.PowerOff{Drill: true})},
+	{name: "ask-roll", begin: operates(plan.MethodRoll, plan.StartRoll{Reboot: true, CommandLimit: time.Minute, WaitLimit: time.Minute})},
+	{name: "ask-roll-command", begin: operates(plan.MethodRoll, plan.StartRoll{Command: []string{"update"}, CommandLimit: time.Minute, WaitLimit: time.Minute})},
+	{name: "ask-power-off", begin: operates(plan.MethodPowerOff, plan.PowerOff{})},
+	{name: "ask-power-drill", begin: operates(plan.MethodPowerOff, plan.PowerOff{Drill: true})},
 	{name: "on-battery", begin: withoutMains(nut.Reading{OnBattery: true, Charge: 80})},
 	{name: "battery-low", begin: withoutMains(nut.Reading{OnBattery: true, Low: true, Charge: 10})},
 	{name: "ups-silent", begin: upsIsSilent},
 	{name: "ups-stuck", begin: upsIsStuck},
 	{name: "ups-shutdown-flag", begin: upsHasShutdownFlag},
-	{name: "ask-roll-resume", begin: operates(planned.MethodResumeRoll, planned.ResumeRoll{})},
-	{name: "ask-roll-stop", begin: operates(planned.MethodStopRoll, struct{}{})},
+	{name: "ask-roll-resume", begin: operates(plan.MethodResumeRoll, plan.ResumeRoll{})},
+	{name: "ask-roll-stop", begin: operates(plan.MethodStopRoll, struct{}{})},
 	{name: "ask-power-on", begin: askPowerOn},
 }
 
@@ -67,7 +67,7 @@ func askPowerOn(w *World, _ *node, _ Act) func() {
 			at = n
 		}
 	}
-	w.useAt(at, planned.MethodPowerOn, struct{}{}, nothing)
+	w.useAt(at, plan.MethodPowerOn, struct{}{}, nothing)
 	return nil
 }
 
@@ -109,7 +109,7 @@ func powerSpec(nodes []core.NodeSpec, shape Shape) *core.PowerSpec {
 // startSteward runs the real loops of rolls and orderly stops.
 func (d *daemon) startSteward() {
 	n := d.n
-	s := &steward.Steward{
+	s := &powerdaemon.Steward{
 		Server: d.requests, Boot: n.life, Leads: func() bool { return d.leads && d.barrier }, AskCeph: d.askCeph, Machine: machine{n}, UPSes: machine{n},
 		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
 		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown, Hypervisor: n.hypervisor,
@@ -158,7 +158,7 @@ func (d *daemon) askCeph(ctx context.Context, r helper.Request) (helper.Response
 	return answer, nil
 }
 
-// machine implements steward.Machine and steward.UPSes.
+// machine implements daemon.Machine and daemon.UPSes.
 type machine struct{ n *node }
 
 func (m machine) Keep(text []byte) error {
@@ -171,7 +171,7 @@ func (m machine) Keep(text []byte) error {
 
 func (m machine) Kept() []byte { return m.n.disk.dark }
 
-func (m machine) Run(_ context.Context, name string, _ []string, _ time.Duration) *planned.Result {
+func (m machine) Run(_ context.Context, name string, _ []string, _ time.Duration) *plan.Result {
 	n, w := m.n, m.n.w
 	result, begun := n.commands[name]
 	if begun {
@@ -184,7 +184,7 @@ func (m machine) Run(_ context.Context, name string, _ []string, _ time.Duration
 	w.note(eventCommand, "%s", n.name)
 	w.plant.ran[key], n.commands[name] = true, nil
 	w.on(n, commandTakes, func() {
-		n.commands[name] = &planned.Result{RebootRequired: w.chance(0.3)}
+		n.commands[name] = &plan.Result{RebootRequired: w.chance(0.3)}
 		if w.chance(0.05) {
 			n.commands[name].Failure = "the command has ended with 1"
 		}
@@ -232,7 +232,7 @@ func (n *node) stopServices(p *process) {
 // plan returns what a roll or an orderly stop still has to do; empty: nothing.
 func (w *World) plan() string {
 	s := w.raft.newest()
-	switch r, p := planned.CurrentRoll(s), planned.CurrentPower(s); {
+	switch r, p := plan.CurrentRoll(s), plan.CurrentPower(s); {
 	case r.Active():
 		return "a roll is at " + r.Progress()
 	case p.Order != nil:
@@ -252,13 +252,13 @@ const maxResumes = 2
 
 // tendRoll is an operator who resumes or stops a roll that has halted.
 func (w *World) tendRoll() {
-	if planned.CurrentRoll(w.raft.newest()).Halted == "" || !w.isAdvised("keepone roll resume") {
+	if plan.CurrentRoll(w.raft.newest()).Halted == "" || !w.isAdvised("keepone roll resume") {
 		return
 	}
 	if w.plant.resumes < maxResumes && w.chance(0.5) {
 		w.plant.resumes++
-		w.use(planned.MethodResumeRoll, planned.ResumeRoll{}, nothing)
+		w.use(plan.MethodResumeRoll, plan.ResumeRoll{}, nothing)
 		return
 	}
-	w.use(planned.MethodStopRoll, struct{}{}, nothing)
+	w.use(plan.MethodStopRoll, struct{}{}, nothing)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // keepone has to switch on what it has switched off. The operator boots such a node only if no node has power and
@@ -38,7 +38,7 @@ type planWatch struct {
 }
 
 // order returns the orderly stop that is in progress, or nil.
-func (w *World) order() *planned.Shutdown { return planned.CurrentPower(w.raft.newest()).Order }
+func (w *World) order() *plan.Shutdown { return plan.CurrentPower(w.raft.newest()).Order }
 
 // anyShutDown reports whether keepone has shut down a node for which is returns true.
 func (w *World) anyShutDown(is func(*node) bool) bool {
@@ -139,7 +139,7 @@ func (w *World) startExcuse() excuse {
 		return excuseNoPowerOn
 	case order == nil:
 		return ""
-	case order.Step == planned.StepServices && !state.Maintenance.ManagerSuspended && w.pacemakerExcuse(0) != "":
+	case order.Step == plan.StepServices && !state.Maintenance.ManagerSuspended && w.pacemakerExcuse(0) != "":
 		return w.pacemakerExcuse(0)
 	}
 	byOperator := (order.By != "" && !order.Drill) || (state.Maintenance.On && !order.Maintenance)
@@ -156,8 +156,8 @@ func (w *World) couldHoldOnMains(n *node) bool {
 	state := w.raft.newest()
 	member := state.Nodes[n.name]
 	needsReboot := n.power && member.State == core.NodeFenced
-	roll := planned.CurrentRoll(state)
-	isAsleep := slices.ContainsFunc(planned.CurrentPower(state).Asleep, func(a planned.Evacuation) bool { return a.Node == n.name })
+	roll := plan.CurrentRoll(state)
+	isAsleep := slices.ContainsFunc(plan.CurrentPower(state).Asleep, func(a plan.Evacuation) bool { return a.Node == n.name })
 	isDrainedByOperator := member.Standby && !isAsleep && (!roll.Active() || roll.Node != n.name)
 	return state.Spec.MayHold(n.name, service(0)) && !needsReboot && !isDrainedByOperator && w.couldRunOnMains(n)
 }
@@ -232,7 +232,7 @@ func (w *World) memberBoots() map[*node]core.BootID {
 }
 
 // stepOf returns the step of an orderly stop, or "" if there is none.
-func stepOf(order *planned.Shutdown) planned.Step {
+func stepOf(order *plan.Shutdown) plan.Step {
 	if order == nil {
 		return ""
 	}
@@ -328,7 +328,7 @@ func (w *World) cycleByHand(off *node) {
 			continue
 		}
 		if n.answers() && n.daemon != nil {
-			w.useAt(n, planned.MethodPowerOn, struct{}{}, nothing)
+			w.useAt(n, plan.MethodPowerOn, struct{}{}, nothing)
 		}
 		return
 	}
@@ -355,7 +355,7 @@ func (w *World) powerOnByHand() {
 		hasBooted := order.Off[n.name] != "" && order.Off[n.name] != n.life
 		if hasBooted && n.answers() && n.daemon != nil {
 			w.plant.poweredOn = true
-			w.useAt(n, planned.MethodPowerOn, struct{}{}, nothing)
+			w.useAt(n, plan.MethodPowerOn, struct{}{}, nothing)
 			return
 		}
 	}
@@ -367,7 +367,7 @@ func (w *World) planStep() string {
 	if !w.shape.Plans {
 		return ""
 	}
-	roll, power := planned.CurrentRoll(w.raft.newest()), planned.CurrentPower(w.raft.newest())
+	roll, power := plan.CurrentRoll(w.raft.newest()), plan.CurrentPower(w.raft.newest())
 	step := fmt.Sprint(roll.Node, roll.Step)
 	for _, a := range power.Asleep {
 		step += string(a.Node) + string(a.Step)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // These tests are about I9. Nobody boots a node in them, unless the script says so.
@@ -207,7 +207,7 @@ func TestOutageThatContinuesAfterTheBoot(t *testing.T) {
 func TestShutdownWaitsAtAnUnknownStep(t *testing.T) {
 	p := play(t, "plans\nrun 15m", func(w *World) {
 		w.at(20*time.Second, func() {
-			w.putPower(planned.Power{Order: &planned.Shutdown{Step: "stop-hosts", Maintenance: true}})
+			w.putPower(plan.Power{Order: &plan.Shutdown{Step: "stop-hosts", Maintenance: true}})
 		})
 	})
 	if o := p.order(); o == nil || o.Step != "stop-hosts" {
@@ -215,9 +215,9 @@ func TestShutdownWaitsAtAnUnknownStep(t *testing.T) {
 	}
 }
 
-func (w *World) putPower(row planned.Power) {
+func (w *World) putPower(row plan.Power) {
 	w.commit(w.raft.leader, func(s core.State) core.Command {
-		command, _ := planned.PowerTable.Put(&s, planned.Key, row)
+		command, _ := plan.PowerTable.Put(&s, plan.Key, row)
 		return command
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // This file tests that everything is in use again after an outage or a rollback, without an operator.
@@ -50,7 +50,7 @@ func TestStalledLeaderStopsNoServiceAfterTheOutage(t *testing.T) {
 		asSoonAs(t, 20*time.Second, isStopping, func(w *World) { w.strike(Act{Command: "pause", Where: "leader", For: 90 * time.Second}) }))
 	for name, svc := range p.raft.newest().Services {
 		if svc.Stopped {
-			t.Errorf("%s stays stopped, and the report says: %s", name, planned.CurrentPower(p.raft.newest()).Last)
+			t.Errorf("%s stays stopped, and the report says: %s", name, plan.CurrentPower(p.raft.newest()).Last)
 		}
 	}
 }

@@ -5,13 +5,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // rollCommands need a cluster with `plans` and `guests`.
 var rollCommands = []command{
-	{name: "ask-roll-unmovable", begin: operates(planned.MethodRoll, planned.StartRoll{
-		Reboot: true, Unmovable: planned.UnmovableStop, CommandLimit: time.Minute, WaitLimit: time.Minute,
+	{name: "ask-roll-unmovable", begin: operates(plan.MethodRoll, plan.StartRoll{
+		Reboot: true, Unmovable: plan.UnmovableStop, CommandLimit: time.Minute, WaitLimit: time.Minute,
 	})},
 }
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // when calls do as soon as a condition is true.
@@ -77,7 +77,7 @@ func TestRollWithAnUnmovableVM(t *testing.T) {
 		play(t, cluster+"at 20s ask-roll\nrun 30s").wantEvent(eventRefused, "the VM vm0 can't leave n1: it is locked")
 	})
 	isRebooting := func(w *World) bool { return w.names["n1"].leaving }
-	isRecorded := func(w *World) bool { return len(planned.CurrentRoll(w.raft.newest()).StoppedVMs) > 0 }
+	isRecorded := func(w *World) bool { return len(plan.CurrentRoll(w.raft.newest()).StoppedVMs) > 0 }
 	strike := func(command string) func(*World) { return func(w *World) { w.strike(Act{Command: command}) } }
 	for name, c := range map[string]struct {
 		event func(*World)

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -17,7 +17,7 @@ import (
 
 // This file gives the operator and the checks what the commands of keepone would show.
 
-var statusFeatures = []status.Feature{opennebula.Status, opennebula.ProtectionStatus, planned.Status}
+var statusFeatures = []status.Feature{opennebula.Status, opennebula.ProtectionStatus, plan.Status}
 
 // status returns what `keepone status` shows. The cluster has a leader.
 func (w *World) status() status.Status { return status.NewStatus(w.snapshot(), statusFeatures) }

@@ -96,7 +96,7 @@ func upsHasShutdownFlag(w *World, _ *node, _ Act) func() {
 	return func() { w.plant.ups.shutdownFlag = false }
 }
 
-// Read implements steward.UPSes.
+// Read implements daemon.UPSes.
 func (m machine) Read(context.Context, core.UPSSpec) (nut.Reading, error) {
 	if m.n.w.plant.ups.silent {
 		return nut.Reading{}, errors.New("upsd does not answer in time")

@@ -7,7 +7,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // This file refuses a departure while keepone has unfinished work on the VMs of a front-end. Nothing would finish it afterwards.
@@ -31,7 +31,7 @@ func checkDatabase(s *core.State, service core.ServiceName) error {
 // checkRestarts refuses while keepone still has to start a VM, or to return a host or a lock to OpenNebula.
 func checkRestarts(s *core.State, service core.ServiceName) error {
 	status := whileRunning(s, service, "`keepone status` shows what keepone waits for")
-	stopped := opennebula.SortedSet(slices.Concat(opennebula.StoppedOf(s, service).All(), planned.CurrentRoll(s).StoppedVMs[service]))
+	stopped := opennebula.SortedSet(slices.Concat(opennebula.StoppedOf(s, service).All(), plan.CurrentRoll(s).StoppedVMs[service]))
 	if len(stopped) > 0 {
 		return fmt.Errorf("keepone has shut down %s, and has not started them again. %s", phrase.Count(len(stopped), "VM"), status)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // stoppedFrontEnd returns a cluster whose front-end is stopped, and restarts the VMs of the node n1.
@@ -67,7 +67,7 @@ func TestUnfinishedWorkOnVMsPreventsADeparture(t *testing.T) {
 		{name: "stopped", change: stop, refusal: "has shut down 2 VMs"},
 		{name: "stopped, and the volume may be retired", change: stop, hasBegun: true},
 		{name: "stopped by a roll", refusal: "has shut down 1 VM", change: func(s *core.State) {
-			setRow(t, s, planned.RollTable, planned.Key, planned.Roll{StoppedVMs: map[core.ServiceName][]int{"one": {4}}})
+			setRow(t, s, plan.RollTable, plan.Key, plan.Roll{StoppedVMs: map[core.ServiceName][]int{"one": {4}}})
 		}},
 		{name: "unlocked", refusal: "has unlocked 1 VM", change: func(s *core.State) {
 			setRow(t, s, opennebula.UnlockedVMs, "one", map[int]opennebula.RemovedLock{4: {Level: 1}})

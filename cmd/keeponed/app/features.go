@@ -18,7 +18,7 @@ import (
 	notifydaemon "github.com/keepone-ha/keepone/pkg/notify/daemon"
 	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
-	"github.com/keepone-ha/keepone/pkg/planned/steward"
+	powerdaemon "github.com/keepone-ha/keepone/pkg/power/daemon"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
@@ -32,7 +32,7 @@ var registered = []func(*plugin.Daemon){
 	notifydaemon.Register,
 	web.Register,
 	availability.Register,
-	steward.Register,
+	powerdaemon.Register,
 	cephsetup.Register,
 	support.Register,
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // The files that the package installs for Prometheus and Grafana.
@@ -241,12 +241,12 @@ func everything() api.Snapshot {
 	look.State.Spec.Services[0].Probes = []core.ProbeSpec{{Kind: "tcp", Port: 2633}}
 	own := look.Facts.Own["a"]
 	own.Certificate = api.Validity{Node: time.Unix(1e9, 0)}
-	planned.OwnUPSes.Set(&own.Extra, []planned.UPS{{Name: "ups", State: planned.Mains, Charge: 100}})
+	plan.OwnUPSes.Set(&own.Extra, []plan.UPS{{Name: "ups", State: plan.Mains, Charge: 100}})
 	look.Facts.Own["a"], look.Facts.Leader = own, "a"
 	look.Facts.Guarded = map[core.ServiceName]api.Guarded{"front": {Epoch: 7, Lease: time.Second}}
 	look.State.Tables = map[core.TableName]map[string]core.Row{opennebula.Losses.Name: {"front/b": {Value: `{"Open":true,"Pending":[3]}`}}}
 	look.State.Tables[opennebula.Setups.Name] = map[string]core.Row{"front": {}}
-	look.State.Tables[planned.RollTable.Name] = map[string]core.Row{planned.Key: {Value: `{"ID":"r1","Node":"a","Step":"check"}`}}
+	look.State.Tables[plan.RollTable.Name] = map[string]core.Row{plan.Key: {Value: `{"ID":"r1","Node":"a","Step":"check"}`}}
 	opennebula.OwnProtection.Set(&own.Extra, map[core.ServiceName]opennebula.ProtectionReading{"front": {
 		Summary: opennebula.ProtectionSummary{Service: "front"}, At: look.Facts.Now, Basis: opennebula.ProtectionBasis(&look.State, "front"),
 	}})

@@ -6,7 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -73,7 +73,7 @@ func (v View) Cards() []card {
 		switch {
 		case c.Muted != nil:
 			out.Urgency, out.Word = "muted", "Muted by "+history.Person(c.Muted.By)+" until "+v.Clock(c.Muted.Until)
-		case c.Severity == core.SeverityInfo && (c.StopsCluster || c.ID == planned.KindRoll):
+		case c.Severity == core.SeverityInfo && (c.StopsCluster || c.ID == plan.KindRoll):
 			out.Urgency, out.Word = urgencyWait, "Planned work"
 			out.Offers = nil
 		case c.Severity == core.SeverityInfo:

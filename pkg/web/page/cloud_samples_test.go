@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -59,13 +59,13 @@ func withVMs(s api.Snapshot, names ...string) scene {
 func cloud(testing.TB) scene {
 	c := withVMs(healthy(), "web1", "db1", "dns", "web2", "mail", "git")
 	c.State.Spec.Power = &core.PowerSpec{UPSes: []core.UPSSpec{{Name: "rack", Address: "10.0.0.9:3493"}}, LowBelow: 30, StartAbove: 50}
-	c.setUPS(planned.Mains, 100, 1260)
+	c.setUPS(plan.Mains, 100, 1260)
 	return c
 }
 
-func (c *scene) setUPS(state planned.Supply, charge, runtime int) {
+func (c *scene) setUPS(state plan.Supply, charge, runtime int) {
 	own := c.Facts.Own[c.Facts.Self]
-	planned.OwnUPSes.Set(&own.Extra, []planned.UPS{{Name: "rack@10.0.0.9:3493", State: state, Charge: charge, Runtime: runtime}})
+	plan.OwnUPSes.Set(&own.Extra, []plan.UPS{{Name: "rack@10.0.0.9:3493", State: state, Charge: charge, Runtime: runtime}})
 	c.Facts.Own[c.Facts.Self] = own
 }
 
@@ -86,7 +86,7 @@ func unprotected(t testing.TB) scene {
 func lostHost(t testing.TB) scene {
 	c := unprotected(t)
 	c.Facts.Self, c.Facts.Leader, c.Facts.View.Self = "n3", "n3", "n3"
-	c.setUPS(planned.Mains, 100, 1260)
+	c.setUPS(plan.Mains, 100, 1260)
 	lose(&c.Snapshot, "n2", 3*time.Minute)
 	n := c.State.Nodes["n2"]
 	n.State = core.NodeFenced
@@ -105,21 +105,21 @@ func lostHost(t testing.TB) scene {
 
 func onBattery(t testing.TB) scene {
 	c := cloud(t)
-	c.setUPS(planned.Battery, 64, 790)
-	put(t, &c.Snapshot, planned.PowerTable, planned.Key, planned.Power{UPSes: map[string]planned.Source{"rack@10.0.0.9:3493": {State: planned.Battery}}})
+	c.setUPS(plan.Battery, 64, 790)
+	put(t, &c.Snapshot, plan.PowerTable, plan.Key, plan.Power{UPSes: map[string]plan.Source{"rack@10.0.0.9:3493": {State: plan.Battery}}})
 	return c
 }
 
 // lowBattery has stopped the VMs and the front-end.
 func lowBattery(t testing.TB) scene {
 	c := cloud(t)
-	c.setUPS(planned.Low, 24, 280)
+	c.setUPS(plan.Low, 24, 280)
 	one := c.State.Services["one"]
 	one.Grant, one.Stopped = nil, true
 	c.State.Services["one"] = one
 	c.State.Maintenance = core.Maintenance{On: true, End: at(-168 * time.Hour), Reason: history.PowerActor}
-	order := &planned.Shutdown{Step: planned.StepFlag, Maintenance: true, Services: []core.ServiceName{"one"}}
-	put(t, &c.Snapshot, planned.PowerTable, planned.Key, planned.Power{Order: order})
+	order := &plan.Shutdown{Step: plan.StepFlag, Maintenance: true, Services: []core.ServiceName{"one"}}
+	put(t, &c.Snapshot, plan.PowerTable, plan.Key, plan.Power{Order: order})
 	return c
 }
 
@@ -129,9 +129,9 @@ func waitingForCharge(t testing.TB) scene {
 	spec := c.State.Spec
 	c.Snapshot = alone()
 	c.State.Spec = spec
-	c.setUPS(planned.Mains, 31, 370)
+	c.setUPS(plan.Mains, 31, 370)
 	own := c.Facts.Own["n3"]
-	planned.OwnStart.Set(&own.Extra, &planned.LocalStart{Step: planned.StepCharge, Waits: "rack@10.0.0.9:3493 has 31%, less than 50%", StartAbove: 50})
+	plan.OwnStart.Set(&own.Extra, &plan.LocalStart{Step: plan.StepCharge, Waits: "rack@10.0.0.9:3493 has 31%, less than 50%", StartAbove: 50})
 	c.Facts.Own["n3"] = own
 	return c
 }
@@ -146,16 +146,16 @@ func rollAt(t testing.TB, halted string) scene {
 	n := c.State.Nodes["n3"]
 	n.Standby = true
 	c.State.Nodes["n3"] = n
-	roll := planned.Roll{
-		StartRoll: planned.StartRoll{Command: []string{"apt-get", "-y", "dist-upgrade"}},
+	roll := plan.Roll{
+		StartRoll: plan.StartRoll{Command: []string{"apt-get", "-y", "dist-upgrade"}},
 		ID:        "r1", By: "anna on n2", Done: []core.NodeName{"n2"}, Left: []core.NodeName{"n1"}, Rebooted: []core.NodeName{"n2"}, Halted: halted,
-		Took: map[core.NodeName]map[planned.Step]float64{
+		Took: map[core.NodeName]map[plan.Step]float64{
 			"n2": {"check": 0.4, "noout": 0.2, "guests": 31, "drain": 0.1, "command": 95, "reboot": 140, "wait": 22, "undrain": 0.1},
 			"n3": {"check": 0.3, "noout": 0.2, "guests": 28, "drain": 0.1},
 		},
 	}
-	roll.Node, roll.Step = "n3", planned.StepCommand
-	put(t, &c.Snapshot, planned.RollTable, planned.Key, roll)
+	roll.Node, roll.Step = "n3", plan.StepCommand
+	put(t, &c.Snapshot, plan.RollTable, plan.Key, roll)
 	return c
 }
 

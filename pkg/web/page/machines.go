@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -206,11 +206,11 @@ func (v View) nodeRoles(n status.Node) []label {
 
 // plannedWorkOn returns why planned work keeps a node out of use, or "".
 func (v View) plannedWorkOn(n status.Node) string {
-	if power := planned.PowerOf.Of(v.Status.Extra); power != nil && slices.Contains(power.Asleep, n.Name) {
+	if power := plan.PowerOf.Of(v.Status.Extra); power != nil && slices.Contains(power.Asleep, n.Name) {
 		return "saves the battery"
 	}
-	roll := planned.RollOf.Of(v.Status.Extra)
-	isRolling := roll != nil && roll.Halted == "" && roll.Step != string(planned.StepCheck)
+	roll := plan.RollOf.Of(v.Status.Extra)
+	isRolling := roll != nil && roll.Halted == "" && roll.Step != string(plan.StepCheck)
 	if isRolling && roll.Node == n.Name {
 		return "its turn in the roll"
 	}

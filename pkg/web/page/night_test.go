@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/test/sim"
 )
 
@@ -94,7 +94,7 @@ func (m moment) contradictions() []string {
 	}
 
 	down, _, _ := m.view.vmsDown()
-	power := planned.PowerOf.Of(m.view.Status.Extra)
+	power := plan.PowerOf.Of(m.view.Status.Extra)
 	isCalm := strings.HasPrefix(m.statement.ToDo, "Nothing is")
 	check(down > 0 && isCalm, "VMs are down, and the page is calm")
 	isAboutBattery := func(c card) bool { return strings.HasPrefix(c.Title, "On battery") }

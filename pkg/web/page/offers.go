@@ -7,7 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
@@ -68,7 +68,7 @@ func (v View) mayAct() bool {
 
 // isShuttingDown reports whether the cluster is shutting down, or starting after that. Any action would work against it.
 func (v View) isShuttingDown() bool {
-	power := planned.PowerOf.Of(v.Status.Extra)
+	power := plan.PowerOf.Of(v.Status.Extra)
 	return power != nil && power.Step != ""
 }
 

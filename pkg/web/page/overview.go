@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
@@ -122,7 +122,7 @@ func (v View) cephGlance() glance {
 
 // powerGlance returns the state of the UPS that is worst off.
 func (v View) powerGlance() glance {
-	status := planned.PowerOf.Of(v.Status.Extra)
+	status := plan.PowerOf.Of(v.Status.Extra)
 	if status == nil || v.PowerSpec == nil {
 		return glance{}
 	}

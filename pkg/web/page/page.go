@@ -12,7 +12,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -82,7 +82,7 @@ func (v View) prepared() View {
 func Login(w io.Writer, problem string) error { return LoginWithNotice(w, problem, nil) }
 
 // LoginWithNotice is Login on a node that may be waiting to start the cluster. notice may be nil.
-func LoginWithNotice(w io.Writer, problem string, notice *planned.StartNotice) error {
+func LoginWithNotice(w io.Writer, problem string, notice *plan.StartNotice) error {
 	data := struct {
 		Title, Problem string
 		Start          *card

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -39,7 +39,7 @@ func pages(t testing.TB) map[string]func(io.Writer) error {
 	}
 	selected := unprotected(t).view(t, Query{Host: "n2"})
 	all["unprotected"] = func(w io.Writer) error { return Document(w, selected) }
-	notice, _ := planned.NoticeOfStart(waitingForCharge(t).Facts.Own["n3"])
+	notice, _ := plan.NoticeOfStart(waitingForCharge(t).Facts.Own["n3"])
 	all["login-charging"] = func(w io.Writer) error { return LoginWithNotice(w, "", &notice) }
 	looks := view(t, healthy(), web.RoleView)
 	all["view"] = func(w io.Writer) error { return Document(w, looks) }

@@ -4,13 +4,13 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // power is the section about UPSes.
 type power struct {
 	UPSes []ups
-	Marks []planned.Mark
+	Marks []plan.Mark
 	Text  string // what happens now, or how the last shutdown has ended
 }
 
@@ -22,16 +22,16 @@ type ups struct {
 	Text   string
 }
 
-var supplyLabels = map[planned.Supply]label{
-	planned.Mains:   {"on mains", urgencyNone},
-	planned.Battery: {"on battery", urgencySoon},
-	planned.Low:     {"battery low", urgencyNow},
-	planned.Off:     {"outlets off", urgencyNow},
+var supplyLabels = map[plan.Supply]label{
+	plan.Mains:   {"on mains", urgencyNone},
+	plan.Battery: {"on battery", urgencySoon},
+	plan.Low:     {"battery low", urgencyNow},
+	plan.Off:     {"outlets off", urgencyNow},
 }
 
 // Power returns the UPSes, or nil if none is configured.
 func (v View) Power() *power {
-	status := planned.PowerOf.Of(v.Status.Extra)
+	status := plan.PowerOf.Of(v.Status.Extra)
 	if status == nil || v.PowerSpec == nil {
 		return nil
 	}
@@ -48,7 +48,7 @@ func (v View) Power() *power {
 	return p
 }
 
-func (v View) ups(u planned.UPS) ups {
+func (v View) ups(u plan.UPS) ups {
 	out := ups{Name: u.Name, State: supplyLabels[u.State], Text: "It feeds all nodes."}
 	if nodes := v.PowerSpec.Feeds[u.Name]; len(nodes) > 0 {
 		out.Text = "It feeds " + terminal.Names(nodes, "and") + "."
@@ -61,7 +61,7 @@ func (v View) ups(u planned.UPS) ups {
 		out.Text = "keepone ignores it until it reports something else. " + out.Text
 	}
 	if u.Runtime >= 0 {
-		out.Text = "The battery would last " + planned.Minutes(u.Runtime) + ". " + out.Text
+		out.Text = "The battery would last " + plan.Minutes(u.Runtime) + ". " + out.Text
 	}
 	if u.Charge >= 0 {
 		out.Charge = &gauge{Percent: min(100, u.Charge), Text: fmt.Sprintf("Charge: %d%%", u.Charge), Urgency: out.State.Urgency}

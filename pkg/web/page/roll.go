@@ -5,7 +5,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/history"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 // rollTable is the section about a roll that is in progress.
@@ -31,21 +31,21 @@ type rollCell struct {
 
 // rollStep is a column of the table.
 type rollStep struct {
-	step planned.Step
+	step plan.Step
 	name string
 }
 
 var rollSteps = []rollStep{
-	{planned.StepCheck, "Check"},
-	{planned.StepFlag, "Set noout"},
-	{planned.StepGuests, "Migrate VMs"},
-	{planned.StepDrain, "Drain"},
-	{planned.StepStopGuests, "Shut down VMs"},
-	{planned.StepCommand, "Command"},
-	{planned.StepReboot, "Reboot"},
-	{planned.StepWait, "Recover"},
-	{planned.StepUndrain, "Undrain"},
-	{planned.StepStartGuests, "Start VMs"},
+	{plan.StepCheck, "Check"},
+	{plan.StepFlag, "Set noout"},
+	{plan.StepGuests, "Migrate VMs"},
+	{plan.StepDrain, "Drain"},
+	{plan.StepStopGuests, "Shut down VMs"},
+	{plan.StepCommand, "Command"},
+	{plan.StepReboot, "Reboot"},
+	{plan.StepWait, "Recover"},
+	{plan.StepUndrain, "Undrain"},
+	{plan.StepStartGuests, "Start VMs"},
 }
 
 // RollTable returns the nodes and steps of the current roll, or nil if there is none.
@@ -62,10 +62,10 @@ func (v View) RollTable() *rollTable {
 		t.What = "reboots each node"
 	}
 	steps := slices.DeleteFunc(slices.Clone(rollSteps), func(s rollStep) bool {
-		if s.step == planned.StepStopGuests || s.step == planned.StepStartGuests {
-			return r.Unmovable != planned.UnmovableStop
+		if s.step == plan.StepStopGuests || s.step == plan.StepStartGuests {
+			return r.Unmovable != plan.UnmovableStop
 		}
-		return s.step == planned.StepCommand && r.Command == ""
+		return s.step == plan.StepCommand && r.Command == ""
 	})
 	for _, s := range steps {
 		t.Steps = append(t.Steps, s.name)
@@ -76,12 +76,12 @@ func (v View) RollTable() *rollTable {
 	return t
 }
 
-func rollRowOf(node planned.RollNode, state planned.RollState, steps []rollStep) rollRow {
+func rollRowOf(node plan.RollNode, state plan.RollState, steps []rollStep) rollRow {
 	row := rollRow{Name: node.Name, State: label{Text: node.State}}
 	current := slices.IndexFunc(steps, func(s rollStep) bool { return string(s.step) == node.Step })
 	now := label{"now", urgencyWait}
 	switch {
-	case node.Step != "" && state == planned.RollHalted:
+	case node.Step != "" && state == plan.RollHalted:
 		row.State, now = label{"halted", urgencySoon}, label{"halted", urgencySoon}
 	case node.Step != "":
 		row.State = label{string(state), urgencyWait}
@@ -96,7 +96,7 @@ func rollRowOf(node planned.RollNode, state planned.RollState, steps []rollStep)
 		case i == current:
 			cell.label = now
 		case i > current:
-		case !isMeasured || (s.step == planned.StepReboot && !node.Rebooted):
+		case !isMeasured || (s.step == plan.StepReboot && !node.Rebooted):
 			cell.Text = "skipped"
 		default:
 			cell.label = label{terminal.Duration(seconds), urgencyNone}

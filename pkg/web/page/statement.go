@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -67,8 +67,8 @@ func (v View) headline() string {
 	case len(pressing) > 0:
 		return pressing[0].Title
 	case v.Roll != nil:
-		roll := planned.RollOf.Of(v.Status.Extra)
-		if roll != nil && v.Roll.State == planned.RollRunning {
+		roll := plan.RollOf.Of(v.Status.Extra)
+		if roll != nil && v.Roll.State == plan.RollRunning {
 			return fmt.Sprintf("A roll is at node %d of %d: %s", roll.Done+1, roll.Done+1+roll.Left, roll.Node)
 		}
 	case v.index().isCurrent && !slices.ContainsFunc(v.Status.Services, isInDoubt):
@@ -208,7 +208,7 @@ func (v View) toDo() (urgency, string) {
 		return urgencyWait, "Wait: keepone is working on it."
 	case slices.ContainsFunc(v.Status.Services, func(s status.Service) bool { return !v.certain(s) }):
 		return urgencyWait, "Checking whether a node has failed. Wait."
-	case len(shown) > 0 && shown[0].Pressing && shown[0].ID == planned.KindRoll:
+	case len(shown) > 0 && shown[0].Pressing && shown[0].ID == plan.KindRoll:
 		return urgencySoon, "The roll waits for you."
 	case len(shown) > 0 && shown[0].Pressing:
 		return urgencySoon, "Check the mains power now."

@@ -7,7 +7,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/status/report"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -29,10 +29,10 @@ type View struct {
 	Notice  string // result of the last action
 	Refused bool   // Notice is a refusal
 
-	Incidents []notify.Incident    // oldest first
-	Roll      *planned.RollDetails // nil unless a roll is in progress
-	PowerSpec *PowerSpec           // nil if no UPS is configured
-	FrontEnds map[string]bool      // the services that run OpenNebula
+	Incidents []notify.Incident // oldest first
+	Roll      *plan.RollDetails // nil unless a roll is in progress
+	PowerSpec *PowerSpec        // nil if no UPS is configured
+	FrontEnds map[string]bool   // the services that run OpenNebula
 	// OpenNebulaURL is the address of OpenNebula's own web interface. Empty: FireEdge at the address of each front-end.
 	OpenNebulaURL string
 
@@ -95,7 +95,7 @@ type Volume struct {
 
 // PowerSpec is the part of the cluster document about UPSes, without their logins.
 type PowerSpec struct {
-	Marks []planned.Mark
+	Marks []plan.Mark
 	Feeds map[string][]string // the nodes of each UPS. An empty list means all
 }
 
@@ -110,20 +110,20 @@ func NewView(node core.NodeName, snapshot api.Snapshot, features []status.Featur
 		FrontEnds: map[string]bool{},
 	}
 	v.Incidents = notify.NewIncidentList(snapshot, v.Status, "", 0).Incidents
-	if roll := planned.CurrentRoll(state); roll.Active() {
-		v.Roll = planned.NewRollReport(roll).Roll
+	if roll := plan.CurrentRoll(state); roll.Active() {
+		v.Roll = plan.NewRollReport(roll).Roll
 	}
 	for _, service := range state.Spec.Services {
 		v.FrontEnds[string(service.Name)] = service.IsFrontEnd()
 	}
 	if spec := state.Spec.Power; spec != nil {
-		v.PowerSpec = &PowerSpec{Marks: planned.Marks(spec), Feeds: map[string][]string{}}
+		v.PowerSpec = &PowerSpec{Marks: plan.Marks(spec), Feeds: map[string][]string{}}
 		for _, ups := range spec.UPSes {
 			var nodes []string
 			for _, name := range ups.Nodes {
 				nodes = append(nodes, string(name))
 			}
-			v.PowerSpec.Feeds[planned.UPSName(ups)] = nodes
+			v.PowerSpec.Feeds[plan.UPSName(ups)] = nodes
 		}
 	}
 	v.SetCloud(Cloud{}, snapshot)

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -264,7 +264,7 @@ const protectionCardID = opennebula.KindUnprotected
 // explainsProtection reports whether a card is about something that reduces the protection of VMs while it lasts.
 func explainsProtection(c status.Card) bool {
 	kind, _, _ := strings.Cut(c.ID, "/")
-	return slices.Contains([]string{status.KindLost, status.KindGuests, status.KindDrained, status.KindPower, status.KindQuorum, planned.KindRoll}, kind)
+	return slices.Contains([]string{status.KindLost, status.KindGuests, status.KindDrained, status.KindPower, status.KindQuorum, plan.KindRoll}, kind)
 }
 
 // firstNames returns a list such as "db, mail, web and 4 more".

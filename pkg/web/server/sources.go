@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/web"
@@ -39,7 +39,7 @@ type sources struct {
 	health  source[page.CephHealth]
 	cloud   source[page.Cloud]
 	volumes source[[]page.Volume]
-	start   source[*planned.StartNotice]
+	start   source[*plan.StartNotice]
 }
 
 func newSources(ctx context.Context, daemon Daemon) *sources {
@@ -49,7 +49,7 @@ func newSources(ctx context.Context, daemon Daemon) *sources {
 		health:  source[page.CephHealth]{every: 15 * time.Second, timeout: 15 * time.Second},
 		cloud:   source[page.Cloud]{every: 2 * time.Second, timeout: opennebula.ProtectionTimeout},
 		volumes: source[[]page.Volume]{every: 5 * time.Minute, timeout: 5 * time.Minute},
-		start:   source[*planned.StartNotice]{every: time.Second, timeout: time.Second},
+		start:   source[*plan.StartNotice]{every: time.Second, timeout: time.Second},
 	}
 }
 
@@ -134,9 +134,9 @@ func (s *sources) addTo(v *page.View, now api.Snapshot) {
 
 // startNotice returns why this node has not started the cluster yet, or nil. Visitors without a token cause at most one call
 // per second.
-func (s *sources) startNotice(ctx context.Context) *planned.StartNotice {
-	s.start.refresh(s.ctx, &s.background, "", func(ctx context.Context, _ *planned.StartNotice) (*planned.StartNotice, error) {
-		var notice *planned.StartNotice
+func (s *sources) startNotice(ctx context.Context) *plan.StartNotice {
+	s.start.refresh(s.ctx, &s.background, "", func(ctx context.Context, _ *plan.StartNotice) (*plan.StartNotice, error) {
+		var notice *plan.StartNotice
 		err := s.daemon.Call(ctx, "", web.MethodStart, struct{}{}, nil, &notice)
 		return notice, err
 	})

@@ -10,7 +10,7 @@ import (
 )
 
 // rollWithNewKernel installs a kernel on one node as Debian does, without /run/reboot-required. Only that node reboots. apt-get
-// and dpkg are stand-ins, because the nodes share the packages of this machine. planned/internal/roll tests the real ones.
+// and dpkg are stand-ins, because the nodes share the packages of this machine. roll tests the real ones.
 func rollWithNewKernel(p *harness.Plant) error {
 	const installs = "/var/lib/keepone/has-new-kernel"
 	const aptGet = "#!/bin/sh\ncase $* in *upgrade) if rm " + installs + " 2>/dev/null; then mkdir -p /boot; echo >/boot/vmlinuz-99.0.0-1-amd64; fi ;; esac\n"

@@ -1,0 +1,42 @@
+package plan
+
+import (
+	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/status"
+)
+
+var (
+	// RollOf is the roll that has not ended. Missing if there is none.
+	RollOf api.Field[*RollStatus] = "roll"
+	// PowerOf has the batteries. Missing without [power], unless an orderly stop runs.
+	PowerOf api.Field[*PowerStatus] = "power"
+)
+
+// Status is this feature's part of a status.
+var Status = status.Feature{
+	Fields: []status.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
+	Metrics: metrics,
+}
+
+func describe(snapshot api.Snapshot, s *status.Status) {
+	if r := CurrentRoll(&snapshot.State); r.Active() {
+		RollOf.Set(&s.Extra, newRollStatus(r))
+	}
+	if p := NewPowerReport(snapshot).Power; snapshot.State.Spec.Power != nil || p.Step != "" {
+		PowerOf.Set(&s.Extra, &p)
+	}
+	if order := CurrentPower(&snapshot.State).Order; order != nil {
+		explainStops(order, s)
+	}
+}
+
+// The kinds of this feature's problems.
+const (
+	KindRoll = "roll"
+)
+
+func problems(snapshot api.Snapshot, _ status.Status, list *status.Problems) {
+	addRollProblem(CurrentRoll(&snapshot.State), list)
+	addUPSFindings(snapshot, list)
+	addPowerProblems(snapshot, list)
+}
