@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/cmd/internal/assess"
 	"github.com/keepone-ha/keepone/pkg/availability"
+	"github.com/keepone-ha/keepone/pkg/install/assess"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"

@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/cmd/internal/assess"
 	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
+	"github.com/keepone-ha/keepone/pkg/install/assess"
 )
 
 func assessCommand(c *console.Console) *cobra.Command {

@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/cmd/internal/leave"
 	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
+	"github.com/keepone-ha/keepone/pkg/install/leave"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 

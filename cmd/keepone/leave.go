@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/cmd/internal/leave"
 	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/install/leave"
 )
 
 func leaveCommand(c *console.Console) *cobra.Command {

@@ -1,8 +1,8 @@
-// Package rotation replaces keepone's Ceph user on all nodes. docs/dev/decisions/0044-ceph-key-rotation.md has the design.
+// Package cephrotate replaces keepone's Ceph user on all nodes. docs/dev/decisions/0044-ceph-key-rotation.md has the design.
 //
 // The command (command.go) works with Ceph's admin key, and requests each change of phase from its node's keeponed
 // (server.go). Every node follows the committed phase by itself (node.go).
-package rotation
+package cephrotate
 
 import (
 	"slices"

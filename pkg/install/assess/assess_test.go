@@ -136,7 +136,7 @@ func (s *site) Run(_ context.Context, argv ...string) (string, error) {
 
 func (s *site) cephResponse(command string) string {
 	var responses map[string]json.RawMessage
-	text, err := os.ReadFile("../../../pkg/storage/ceph/testdata/three-hosts.json")
+	text, err := os.ReadFile("../../storage/ceph/testdata/three-hosts.json")
 	if err := errors.Join(err, json.Unmarshal(text, &responses)); err != nil {
 		s.t.Error(err)
 	}
