@@ -5,7 +5,7 @@ SHELL := /bin/bash
 # go-ceph builds against the librbd that is installed: by deps, if need be, so that it is looked at late.
 CEPH_MAJOR = $(shell dpkg-query -W -f '$${Version}' librbd-dev 2>/dev/null | sed 's/[^0-9].*//')
 CEPH_TAG = $(or $(and $(filter 16,$(CEPH_MAJOR)),pacific),$(and $(filter 17,$(CEPH_MAJOR)),quincy),$(and $(filter 18,$(CEPH_MAJOR)),reef),squid)
-TOOL := go tool -modfile=tools/go.mod
+TOOL := go tool -modfile=test/tools/go.mod
 # Members compare their commits, so the length must not depend on the clone.
 COMMIT := $(or $(shell git rev-parse HEAD 2>/dev/null | cut -c1-8),unknown)
 LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMMIT)
@@ -14,7 +14,7 @@ BOUND := ./pkg/storage/rbd ./pkg/driver/lxc ./pkg/volume/jobs ./cmd/keeponed
 PURE = $(shell CGO_ENABLED=0 go list ./...)
 GO_TEST ?= go test
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.
-SINGLE := %/pkg/core %/test/sim %/test/scenario %/test/model %/cmd/features %/test/wording %/pkg/operate/event %/pkg/cluster/wire/format1
+SINGLE := %/pkg/core %/test/sim %/test/scenario %/test/model %/cmd/features %/test/wording %/pkg/history %/pkg/cluster/wire/format1
 # These run with and without the race detector: their tests that replay scenarios have the build tag !race.
 REPLAY := %/pkg/notify %/pkg/availability %/pkg/web/page
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
@@ -158,7 +158,7 @@ fuzz: ## every fuzz target for TIME=30s, on its corpus and beyond; CASE=part of 
 	@test/fuzz.sh '$(TIME)' '$(CASE)'
 
 golden: ## write the output that tests expect, in every package whose tests honour GOLDEN=write. Read the difference before you commit it
-	@packages=$$(CGO_ENABLED=0 tools/golden.sh $(PURE)) && CGO_ENABLED=0 GOLDEN=write go test -vet=off -count=1 $$packages
+	@packages=$$(CGO_ENABLED=0 test/tools/golden.sh $(PURE)) && CGO_ENABLED=0 GOLDEN=write go test -vet=off -count=1 $$packages
 	@git diff --stat
 
 manual: deps build ## write the tutorial's output and the screenshots from a lab run

@@ -77,7 +77,7 @@ lint_bound() {
 	local tag bound
 	tag=$(make -s ceph-tag)
 	read -ra bound < <(make -s bound-packages)
-	go vet -tags "$tag" "${bound[@]}" && go tool -modfile=tools/go.mod staticcheck -tags "$tag,lab" "${bound[@]}"
+	go vet -tags "$tag" "${bound[@]}" && go tool -modfile=test/tools/go.mod staticcheck -tags "$tag,lab" "${bound[@]}"
 }
 fast() { # the tests of make check without its race detector, so that they use what the build has compiled
 	local status=0

@@ -35,7 +35,7 @@ func TestTroubleshootingQuotes(t *testing.T) {
 		code.Write(text)
 		return err
 	}
-	if err := errors.Join(filepath.WalkDir("../../pkg", read), filepath.WalkDir("../../internal", read), filepath.WalkDir("../keeponed", read)); err != nil {
+	if err := errors.Join(filepath.WalkDir("../../pkg", read), filepath.WalkDir("../keeponed", read)); err != nil {
 		t.Fatal(err)
 	}
 	checked := 0

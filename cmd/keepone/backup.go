@@ -186,7 +186,7 @@ func readBackups(ctx context.Context, c *console.Console, from core.BackupPlace)
 	}
 	node, _ := c.NodeSettingsOrDefaults()
 	store, err := place.Open(ctx, from, cephcli.Client{
-		Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, cephconf.File),
+		Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, cephconf.MonitorsFile),
 	})
 	var lists []backup.List
 	if err == nil {

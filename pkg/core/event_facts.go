@@ -33,7 +33,7 @@ type EventFacts struct {
 const MaxEventVMs = 1000
 
 // What identifies what happened, more precisely than EventKind. A feature can add a value without a new level.
-// Package history lists and explains all values.
+// The package history lists and explains all values.
 type What string
 
 // The values that core writes.

@@ -29,7 +29,7 @@ var (
 func kernelProblem(ctx context.Context, keyring, user string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	keyType, isNew := cephconf.NewType(keyring, user)
+	keyType, isNew := cephconf.NewKeyType(keyring, user)
 	if _, err := os.Stat("/sys/module/rbd"); err != nil {
 		modprobe := []string{"modprobe", "--dry-run", "rbd"}
 		if isNew {

@@ -38,12 +38,12 @@ func TestExplainLibrary(t *testing.T) {
 	if _, err := exec.LookPath("ceph-authtool"); err != nil {
 		t.Skip("ceph-common is not installed")
 	}
-	future := "Aw" + cephconf.Sample(cephconf.AES256K)[2:]
+	future := "Aw" + cephconf.SampleKey(cephconf.AES256K)[2:]
 	failed := errors.New("exit status 1")
 	for text, isTooNew := range map[string]bool{
-		"[client.admin]\nkey = " + future + "\n":                        true,
-		"[client.admin]\nkey = " + cephconf.Sample(cephconf.AES) + "\n": false,
-		"[client.admin]\nkey = " + future + "\nnonsense\n":              false,
+		"[client.admin]\nkey = " + future + "\n":                           true,
+		"[client.admin]\nkey = " + cephconf.SampleKey(cephconf.AES) + "\n": false,
+		"[client.admin]\nkey = " + future + "\nnonsense\n":                 false,
 	} {
 		client := cephcli.Client{Keyring: filepath.Join(t.TempDir(), "keyring"), User: "admin"}
 		if err := os.WriteFile(client.Keyring, []byte(text), 0o600); err != nil {

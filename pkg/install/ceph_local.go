@@ -32,7 +32,7 @@ func findManagedCeph(root string) managedCeph {
 		paths, _ := filepath.Glob(filepath.Join(root, pattern)) // the patterns are valid
 		for _, path := range paths {
 			text, err := os.ReadFile(path)
-			hosts := cephconf.Hosts(cephconf.Setting(string(text)))
+			hosts := cephconf.MonHosts(cephconf.MonHostSetting(string(text)))
 			if err != nil || len(hosts) == 0 {
 				continue
 			}
@@ -53,7 +53,7 @@ func fsidOf(conf string) string { return cephValues(conf)["[global] fsid"] }
 // adminKeyringFor returns the cluster's keyring with the key of client.admin if the text of a ceph.conf means that
 // cluster, and otherwise "".
 func (m managedCeph) adminKeyringFor(conf string) string {
-	isSame := m.conf != "" && cephconf.Setting(conf) == m.monitors
+	isSame := m.conf != "" && cephconf.MonHostSetting(conf) == m.monitors
 	if fsid := fsidOf(conf); fsid != "" {
 		isSame = fsid == m.fsid
 	}

@@ -17,7 +17,7 @@ func TestFindManagedCeph(t *testing.T) {
 		snapConf = "[global]\nrun dir = /var/snap/microceph/current/run\nfsid = aaaa\nmon host = 10.0.0.1,10.0.0.2\n\n[client]\n"
 		monitors = "10.0.0.1,10.0.0.2"
 	)
-	admin := "[client.admin]\n\tkey = " + cephconf.Sample(cephconf.AES) + "\n"
+	admin := "[client.admin]\n\tkey = " + cephconf.SampleKey(cephconf.AES) + "\n"
 	for name, c := range map[string]struct {
 		files           map[string]string
 		monitors, admin string

@@ -1,5 +1,5 @@
 // Package install turns machines into a cluster: `keepone init` creates one, and `keepone join`
-// adds a node with an invitation or a token. It runs in the command line, never in a daemon.
+// adds a node with an invitation or a token. It runs in the command line; only cephrotate has a part in keeponed.
 //
 // It decides what is asked and proposed, what is changed on a machine, and in which order files are
 // written, so that an interrupted command can be repeated.
@@ -11,7 +11,10 @@
 //	remote     `keepone node add root@HOST`: package and join over SSH
 //	bridge     the bridge into the front-end's network
 //	cephsetup  the script that creates keepone's Ceph user
+//	cephrotate replaces that user on all nodes
+//	assess     reports what keepone could do for a cloud, before it is installed
 //	adopt      a running front-end moves into a service
+//	leave      a service becomes a plain container again
 //
 // Do not change these without a test in the lab:
 //

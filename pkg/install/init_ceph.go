@@ -208,11 +208,11 @@ func (f *firstNode) reportMonitors(ctx context.Context) {
 		return
 	}
 	f.c.Notice("Ceph responds. Its monitors are %s.", strings.Join(monitors, ", "))
-	known := cephconf.Known{Monitors: monitors}
+	known := cephconf.Monitors{Monitors: monitors}
 	if f.ceph.conf != "" { // keepone writes it
-		f.ceph.conf = newCephConf(known.Complete(ctx, cephconf.Setting(f.ceph.conf)))
+		f.ceph.conf = newCephConf(known.Complete(ctx, cephconf.MonHostSetting(f.ceph.conf)))
 	} else if text, err := os.ReadFile(f.node.Ceph.Conf); err == nil {
-		if problem := known.Problem(ctx, cephconf.Setting(string(text)), f.node.Ceph.Conf); problem != "" {
+		if problem := known.Problem(ctx, cephconf.MonHostSetting(string(text)), f.node.Ceph.Conf); problem != "" {
 			f.c.Notice("%s.", problem)
 		}
 	}

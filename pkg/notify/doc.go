@@ -5,7 +5,7 @@
 //
 // The way from the history to a target:
 //
-//	collect*.go   which events and outages get a note, from event.Decode and outage.Derive
+//	collect*.go   which events and outages get a note, from history.Decode and outage.Derive
 //	text_*.go     the severity and the wording of each note
 //	note.go       how similar notes are merged
 //	message.go    one message for all notes, and when it may be sent
@@ -14,11 +14,8 @@
 //
 // The files incident*.go group the same notes by their cause, for the web page and `keepone history --incidents`.
 //
-// This package also contains the requests and its part of the status. Below it:
-//
-//	internal/alerts  adds the events of the problems that features declare
-//	sender           the part in keeponed
-//	notifier         runs keepone-notify, the only program that connects to a target
+// This package also contains the requests and its part of the status. Package daemon is the part in keeponed. Only the
+// program keepone-notify connects to a target (notifier.go).
 //
 // No decision about a service depends on a message. A change of what is sent, or when, needs a test that
 // prints the messages of a scenario.

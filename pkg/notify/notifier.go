@@ -1,5 +1,3 @@
-// Package notifier runs keepone-notify, which sends notifications and checks the URLs of their
-// targets.
 package notify
 
 import (
@@ -16,42 +14,44 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
+// This file runs keepone-notify, which sends notifications and checks the URLs of their targets.
+
 const (
 	name = "keepone-notify"
 	// timeout is longer than the program's own timeout.
 	timeout = 30 * time.Second
 )
 
-// ErrMissing is returned if keepone-notify is not installed.
-var ErrMissing = errors.New("reinstall the keepone package on this node")
+// ErrNoNotifier is returned if keepone-notify is not installed.
+var ErrNoNotifier = errors.New("reinstall the keepone package on this node")
 
-// Program is the path of keepone-notify.
-type Program string
+// Notifier is the path of keepone-notify.
+type Notifier string
 
-// Installed returns the keepone-notify that is installed beside the running program.
-func Installed() Program {
+// InstalledNotifier returns the keepone-notify that is installed beside the running program.
+func InstalledNotifier() Notifier {
 	own, err := os.Executable()
 	if err != nil {
-		return Program("/usr/sbin/" + name)
+		return Notifier("/usr/sbin/" + name)
 	}
-	return In(filepath.Dir(own))
+	return NotifierIn(filepath.Dir(own))
 }
 
-// In returns the keepone-notify in a directory.
-func In(dir string) Program { return Program(filepath.Join(dir, name)) }
+// NotifierIn returns the keepone-notify in a directory.
+func NotifierIn(dir string) Notifier { return Notifier(filepath.Join(dir, name)) }
 
 // Send returns once the target has accepted the message.
-func (p Program) Send(ctx context.Context, target string, order Order) error {
+func (p Notifier) Send(ctx context.Context, target string, order Order) error {
 	return p.run(ctx, "send", target, order)
 }
 
 // Check returns an error if the URL can't be that of a target. It makes no connection.
-func (p Program) Check(ctx context.Context, target, url string) error {
+func (p Notifier) Check(ctx context.Context, target, url string) error {
 	return p.run(ctx, "check", target, Order{URL: url})
 }
 
 // run starts keepone-notify. No error contains its output, which may contain secrets after a crash.
-func (p Program) run(ctx context.Context, verb, target string, order Order) error {
+func (p Notifier) run(ctx context.Context, verb, target string, order Order) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	text, err := json.Marshal(order)
@@ -63,7 +63,7 @@ func (p Program) run(ctx context.Context, verb, target string, order Order) erro
 	var failed *program.Error
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%s is missing: %w", p, ErrMissing)
+		return fmt.Errorf("%s is missing: %w", p, ErrNoNotifier)
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("no response within %s", timeout)
 	case errors.As(err, &failed) && failed.Code >= 0:

@@ -11,7 +11,7 @@ import (
 )
 
 // writer writes notes. It knows the current state of the cluster, so that a note can say whether the services run
-// and what to do. Package event describes single events and causes; a note adds a severity, a title and advice.
+// and what to do. Package history describes single events and causes; a note adds a severity, a title and advice.
 type writer struct {
 	core.State
 	view func() core.View

@@ -4,14 +4,20 @@
 //
 // This package contains the requests, the messages and the feature's part of the status. Its subpackages are:
 //
-//	frontend    the part in keeponed: setup, fences of hosts, repairs, drains
-//	restart     starts the virtual machines of a lost host on other hosts
-//	reconcile   decides what has to be repaired, and by which command; does no I/O
-//	hostsocket  the socket in the container, through which OpenNebula's hook requests a fence
-//	faststart   files for the container's systemd, and keepone-host's part in the start of a driver
-//
-// Package internal/protection predicts for each VM whether it would restart. Package internal/siteconfig checks and
-// corrects OpenNebula's own settings.
+//	daemon        the part in keeponed, which connects the jobs
+//	access        how the jobs reach a front-end and its hosts
+//	cloud         reads OpenNebula, and sends it commands
+//	setup         installs keepone in a front-end; siteconfig checks OpenNebula's own settings
+//	faststart     loads OpenNebula's drivers in parallel
+//	hoststate     whether a host is up, silent or off
+//	hostfence     powers a lost host off; hostsocket is the socket through which OpenNebula's hook requests that
+//	storagefence  cuts a silent host off from Ceph
+//	vmstate       the model of a VM
+//	restart       starts the VMs of a lost host on other hosts; protection predicts that
+//	vmpower       runs the restart, and shuts VMs down
+//	vmfiles       copies of UEFI variables and kernels
+//	drain         migrates the VMs of a node
+//	reconcile     finds what a failure has left, and does no I/O; repair mends it
 //
 // No virtual machine may run twice. Nothing here starts or moves one unless its host is proven off or
 // has reported that the VM does not run there. A change to that rule needs a test in reconcile or restart,

@@ -7,7 +7,7 @@ import (
 )
 
 // This file contains the types that say whether each VM would restart after the loss of its host. Package
-// internal/protection computes them, and docs/vm-rules.md explains them.
+// Package protection computes them, and docs/vm-rules.md explains them.
 
 // MethodProtection returns the protection of all VMs and hosts: ProtectionRequest → []ProtectionReport.
 const MethodProtection = "opennebula-protection"

@@ -7,6 +7,9 @@
 //     shutdown (steps.go).
 //   - Wake does what a node has to do without a quorum. It keeps the boot record (bootrecord.go), switches this node off
 //     (poweroff.go), and switches the other nodes on (wake.go).
+//
+// To follow a shutdown, read decide in leader.go, the table shutdownSteps in steps.go, its steps in guests.go and shutdown.go,
+// and then poweroff.go.
 package power
 
 import (

@@ -162,7 +162,7 @@ func (b builder) identityProblems(node Node) []Problem {
 	return list
 }
 
-// bmcRound is longer than the time between two tests of a BMC by one node, see package readiness.
+// bmcRound is longer than the time between two tests of a BMC by one node, see package doctor.
 const bmcRound = time.Minute
 
 // partialBMCProblem returns the finding for a BMC that one node can't use, but that passed another node's newest

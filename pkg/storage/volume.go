@@ -1,6 +1,3 @@
-// Package storage defines the requests and results of the storage drivers. Helper processes exchange
-// them with the daemon as JSON, so field names must not change. Packages above the drivers use them
-// through the aliases in node/helper.
 package storage
 
 import (

@@ -132,7 +132,7 @@ func TestSlowTestsExist(t *testing.T) {
 		if _, err := os.Stat(filepath.Join("../..", name)); err == nil {
 			continue
 		}
-		if out, err := exec.Command("grep", "-rl", "--include=*_test.go", "^func "+name+"(", "../../pkg", "../../internal", "../../cmd", "../mutants").Output(); err != nil || strings.Count(string(out), "\n") != 1 {
+		if out, err := exec.Command("grep", "-rl", "--include=*_test.go", "^func "+name+"(", "../../pkg", "../../cmd", "../mutants").Output(); err != nil || strings.Count(string(out), "\n") != 1 {
 			t.Errorf("%s must be a package or the name of one test, and is in %q: %v", name, out, err)
 		}
 	}

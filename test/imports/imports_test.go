@@ -1,15 +1,14 @@
-// Package imports tests the dependencies between packages: a package imports only lower ones, and only
-// two drivers use cgo.
+// Package imports tests the dependencies between packages: a package imports only those below it in the tree.
 package imports
 
 import (
 	"encoding/json"
 	"errors"
+	"go/ast"
 	"go/parser"
 	"go/token"
 	"io"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -21,40 +20,60 @@ const module = "github.com/keepone-ha/keepone/"
 
 // pkg is what `go list -json` says of a package.
 type pkg struct {
-	ImportPath string
-	Imports    []string
-	Deps       []string
-	CgoFiles   []string
+	ImportPath     string
+	Name, Doc, Dir string
+	GoFiles        []string
+	Imports        []string
+	Deps           []string
+	CgoFiles       []string
 }
 
-// layers are the folders of pkg that are no feature, from the lowest to the highest. Each may import those
-// before it. A feature may import all of them. The folder of the same name in internal belongs to the same layer.
-var layers = []string{"core", "base", "drive", "node", "cluster", "operate"}
+// shared lists the folders of pkg that are no feature, from the lowest to the highest. Each may import those before it.
+var shared = []string{"core", "base", "driver", "network", "storage", "history", "whatif", "api", "node", "config", "cluster", "status", "admin"}
 
-// features has each feature, and what it may import of other features.
+// features has each feature, and what it may import of other features. A feature may import all shared folders.
 var features = map[string][]string{
-	"volume":       nil,
-	"opennebula":   nil,
-	"pacemaker":    nil,
-	"notify":       nil,
 	"availability": nil,
-	"planned":      {"opennebula", "volume"},                                                   // it has VMs moved, stopped and started, and upgrades rolled back
-	"web":          {"volume", "pacemaker", "availability", "opennebula", "planned", "notify"}, // the page shows their parts of a status
-	"install":      {"volume", "notify/notifier", "opennebula/faststart"},
+	"notify":       nil,
+	"volume":       nil,
+	"pacemaker":    nil,
+	"opennebula":   nil,
+	"plan":         {"opennebula"},
+	"roll":         {"opennebula", "plan"},
+	"power":        {"volume", "opennebula", "plan", "roll"}, // it also rolls upgrades back, and registers rolls
+	"install":      {"notify", "volume", "opennebula", "plan"},
+	"web":          {"availability", "notify", "volume", "pacemaker", "opennebula", "plan"}, // the page shows their parts of a status
 }
 
-// only has the packages on which a guarantee rests if all else has failed, and all that they may import.
+// only has the packages on which a guarantee rests if all else has failed, and all that they may import. A name that ends
+// with a slash includes the packages below it.
 var only = map[string][]string{
-	"node/release":              {"core", "base/atomicfile"},                                                                                                        // I7
-	"node/guard":                {"core", "base", "node/release"},                                                                                                   // I5
-	"node/agent":                {"core", "base", "node/release", "node/worker"},                                                                                    // I4
-	"cluster/replica":           {"core", "base", "cluster/api", "cluster/wire"},                                                                                    // commits, and decides nothing
-	"opennebula/reconcile":      {"core", "drive/libvirt", "drive/oned", "opennebula", "opennebula/internal/power", "opennebula/internal/vmstate", "operate/event"}, // decides, and does no I/O
-	"operate/diagnosis":         {"core", "base", "cluster/table", "operate/outage", "operate/event", "operate/op", "operate/whatif"},
-	"operate/outage":            {"core", "operate/event"},
-	"operate/outage/outagetest": {"core", "operate/event"},
-	"operate/whatif":            {"core", "base"}, // changes nothing
+	"node/release":    {"core", "base/atomicfile"},                                                                                       // I7
+	"node/guard":      {"core", "base/", "node/release"},                                                                                 // I5
+	"node/agent":      {"core", "base/", "driver/lxc/lxcspec", "driver/share", "storage", "node/release", "node/helper", "node/sshgate"}, // I4
+	"cluster/replica": {"core", "base/", "cluster/rpc", "cluster/wire/"},                                                                 // commits, and decides nothing
+
+	// These do no I/O.
+	"storage/takeover":     {"core", "base/", "storage"},
+	"history/outage":       {"core", "history"},
+	"whatif":               {"core", "storage/ceph"},
+	"status":               {"core", "base/", "storage/ceph", "history/", "whatif", "api", "cluster/table"},
+	"opennebula/reconcile": {"core", "driver/libvirt", "driver/oned", "history", "opennebula", "opennebula/hoststate", "opennebula/vmstate"},
 }
+
+// drivers has the folders whose packages connect keepone to an outside program or device, and driverUses the few cases in
+// which one may import another.
+var (
+	drivers = []string{
+		"driver", "network/firewall", "network/hostnet", "network/netif", "network/ovs", "storage/blockfs", "storage/cephcli",
+		"storage/cephmon", "storage/dmcache", "storage/imagefs", "storage/krbd", "storage/lun", "storage/rbd",
+	}
+	driverUses = map[string][]string{
+		"driver/apparmor": {"driver/lxc/lxcspec"},
+		"driver/lxc":      {"driver/apparmor", "driver/share"},
+		"storage/rbd":     {"storage/imagefs", "storage/krbd"},
+	}
+)
 
 func list(t *testing.T, args ...string) []pkg {
 	t.Helper()
@@ -68,7 +87,7 @@ func listWithCgo(t *testing.T, args ...string) []pkg {
 
 func goList(t *testing.T, env string, args ...string) []pkg {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Imports,Deps,CgoFiles"}, args...)...)
+	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Name,Doc,Dir,GoFiles,Imports,Deps,CgoFiles"}, args...)...)
 	cmd.Dir = "../.."
 	cmd.Env = append(cmd.Environ(), env)
 	out, err := cmd.StdoutPipe()
@@ -99,58 +118,88 @@ func below(name string, folders ...string) bool {
 	return slices.ContainsFunc(folders, func(folder string) bool { return name == folder || strings.HasPrefix(name, folder+"/") })
 }
 
-// layerPath returns the path of a package below pkg or internal, which begins with its layer or feature. Any other
-// package of this module keeps its path with a slash before it, so that it is below no layer.
-func layerPath(importPath string) (name string, isOwn bool) {
+// pkgPath returns the path of a package below pkg. Any other package of this module keeps its path with a slash before it.
+func pkgPath(importPath string) (name string, isOwn bool) {
 	inside, isOwn := strings.CutPrefix(importPath, module)
-	for _, top := range []string{"pkg/", "internal/"} {
-		if name, ok := strings.CutPrefix(inside, top); ok {
-			return name, isOwn
-		}
+	if name, ok := strings.CutPrefix(inside, "pkg/"); ok {
+		return name, isOwn
 	}
 	return "/" + inside, isOwn
 }
 
 // allowed returns the folders that a package may import. It returns false for a new folder.
 func allowed(name string) ([]string, bool) {
-	if list, strict := only[name]; strict {
-		return list, true
-	}
 	folder, _, _ := strings.Cut(name, "/")
 	if others, isFeature := features[folder]; isFeature {
-		return slices.Concat(layers, []string{folder}, others), true
+		return slices.Concat(shared, []string{folder}, others), true
 	}
-	at := slices.Index(layers, folder)
-	return layers[:at+1], at >= 0
+	at := slices.Index(shared, folder)
+	return shared[:at+1], at >= 0
 }
 
 func TestImportsPointDown(t *testing.T) {
-	for _, p := range listWithCgo(t, "./pkg/...", "./internal/...") {
-		name, _ := layerPath(p.ImportPath)
+	for _, p := range listWithCgo(t, "-tags=lab", "./pkg/...") {
+		name, _ := pkgPath(p.ImportPath)
 		may, known := allowed(name)
 		if !known {
-			t.Errorf("%s is in a new folder: move it into a layer, or add the folder to the features of this test", p.ImportPath)
+			t.Errorf("%s is in a new folder: move it, or add the folder to this test", p.ImportPath)
 			continue
 		}
 		for _, i := range p.Imports {
-			imported, isOwn := layerPath(i)
-			if isOwn && !below(imported, may...) {
+			if imported, isOwn := pkgPath(i); isOwn && !below(imported, may...) {
 				t.Errorf("%s imports %s, and may import only %s", name, imported, strings.Join(may, ", "))
 			}
 		}
 	}
 }
 
-// TestNamesAreUnique: the rules of this file tell packages apart by their path below pkg or internal.
-func TestNamesAreUnique(t *testing.T) {
-	seen := map[string]bool{}
-	for _, p := range listWithCgo(t, "./pkg/...", "./internal/...") {
-		name, _ := layerPath(p.ImportPath)
-		if seen[name] {
-			t.Errorf("%s exists in both pkg and internal", name)
+func TestSomePackagesImportLittle(t *testing.T) {
+	for name, may := range only {
+		for _, i := range list(t, "./pkg/"+name)[0].Imports {
+			imported, isOwn := pkgPath(i)
+			isListed := slices.ContainsFunc(may, func(listed string) bool {
+				folder, isTree := strings.CutSuffix(listed, "/")
+				return imported == folder || (isTree && below(imported, folder))
+			})
+			if isOwn && !isListed {
+				t.Errorf("%s imports %s, and may import only %s", name, imported, strings.Join(may, ", "))
+			}
 		}
-		seen[name] = true
 	}
+}
+
+// Each name has one owner, and each package says its job.
+func TestOneTree(t *testing.T) {
+	for _, p := range listWithCgo(t, "-tags=lab", "./pkg/...") {
+		name, _ := pkgPath(p.ImportPath)
+		if slices.Contains(strings.Split(name, "/"), "internal") {
+			t.Errorf("%s is internal", name)
+		}
+		if !strings.HasPrefix(p.Doc, "Package "+p.Name+" ") {
+			t.Errorf("the comment of %s begins with %q", name, p.Doc)
+		}
+		for _, file := range slices.Concat(p.GoFiles, p.CgoFiles) {
+			for _, alias := range aliasesIn(t, filepath.Join(p.Dir, file)) {
+				t.Errorf("%s.%s is an alias: import the package that owns the type", name, alias)
+			}
+		}
+	}
+}
+
+// aliasesIn returns the aliases for types of other packages.
+func aliasesIn(t *testing.T, path string) (names []string) {
+	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for node := range ast.Preorder(file) {
+		if spec, ok := node.(*ast.TypeSpec); ok && spec.Assign.IsValid() {
+			if _, isForeign := spec.Type.(*ast.SelectorExpr); isForeign {
+				names = append(names, spec.Name.Name)
+			}
+		}
+	}
+	return names
 }
 
 // TestFeaturesRegister: one file of the daemon's wiring names the features.
@@ -168,58 +217,31 @@ func TestFeaturesRegister(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, i := range file.Imports {
-			name, _ := layerPath(strings.Trim(i.Path.Value, `"`))
+			name, _ := pkgPath(strings.Trim(i.Path.Value, `"`))
 			if below(name, slices.Collect(maps.Keys(features))...) {
-				t.Errorf("%s imports the feature %s: let it register what it needs, see pkg/operate/feature", path, name)
+				t.Errorf("%s imports the feature %s: let it register what it needs, see pkg/admin/plugin", path, name)
 			}
-		}
-	}
-}
-
-// TestFoldersAreDescribed: each folder of pkg says what is decided there.
-func TestFoldersAreDescribed(t *testing.T) {
-	for _, folder := range slices.AppendSeq(slices.Clone(layers), maps.Keys(features)) {
-		docs, _ := filepath.Glob(filepath.Join("../../*", folder, "doc.go")) // the pattern is valid
-		_, noReadme := os.Stat(filepath.Join("../../pkg", folder, "README.md"))
-		if len(docs) == 0 && noReadme != nil {
-			t.Errorf("%s has neither doc.go nor README.md", folder)
 		}
 	}
 }
 
 // driverOf returns the driver to which a package belongs, or "" for a package that is in no driver.
-func driverOf(importPath string) string {
-	name, isOwn := layerPath(importPath)
-	inDrive, isDriver := strings.CutPrefix(name, "drive/")
-	if !isOwn || !isDriver {
+func driverOf(name string) string {
+	if !below(name, drivers...) {
 		return ""
 	}
-	driver, _, _ := strings.Cut(inDrive, "/")
-	return driver
+	return strings.Join(strings.Split(name, "/")[:2], "/")
 }
 
 func TestDriversNeverImportEachOther(t *testing.T) {
-	for _, p := range listWithCgo(t, "./pkg/drive/...", "./internal/drive/...") {
-		own := driverOf(p.ImportPath)
+	for _, p := range listWithCgo(t, "./pkg/...") {
+		name, _ := pkgPath(p.ImportPath)
+		own := driverOf(name)
 		for _, i := range p.Imports {
-			other := driverOf(i)
-			if own == "lxc" && other == "apparmor" {
-				continue // the helper that starts a container also loads its profile
-			}
-			if other != "" && other != own {
-				t.Errorf("driver %s imports driver %s", own, other)
-			}
-		}
-	}
-}
-
-// TestDriversLinkNothingAboveThem also covers indirect imports, and the drivers that need cgo or the tag lab.
-func TestDriversLinkNothingAboveThem(t *testing.T) {
-	for _, p := range listWithCgo(t, "-tags=lab", "./pkg/drive/...", "./internal/drive/...") {
-		for _, dependency := range p.Deps {
-			linked, isOwn := layerPath(dependency)
-			if isOwn && !below(linked, "core", "base", "drive") {
-				t.Errorf("%s links %s", strings.TrimPrefix(p.ImportPath, module), linked)
+			imported, _ := pkgPath(i)
+			other := driverOf(imported)
+			if own != "" && other != "" && other != own && !slices.Contains(driverUses[own], imported) {
+				t.Errorf("driver %s imports driver %s", name, imported)
 			}
 		}
 	}
@@ -238,7 +260,7 @@ func TestRaftIsKnownToReplicaAlone(t *testing.T) {
 
 // TestResourceAgentsKnowLittle: they need only a socket, the kernel and the records.
 func TestResourceAgentsKnowLittle(t *testing.T) {
-	may := []string{"pkg/core", "pkg/base", "internal/base/phrase", "pkg/node/release", "pkg/cluster/api", "pkg/cluster/wire/format1", "pkg/operate/op", "pkg/pacemaker/ocf"}
+	may := []string{"pkg/core", "pkg/base", "pkg/node/release", "pkg/cluster/rpc", "pkg/cluster/wire/format1", "pkg/api", "pkg/pacemaker/ocf"}
 	for _, p := range list(t, "./resource-agents/...", "./pkg/pacemaker/ocf/...") {
 		for _, i := range p.Imports {
 			if inside, ok := strings.CutPrefix(i, module); ok && !below(inside, may...) && inside != "pkg/pacemaker" {
@@ -285,7 +307,7 @@ func TestSetupStandsAlone(t *testing.T) {
 
 // TestSimulatorIsForTests: no installed program links it.
 func TestSimulatorIsForTests(t *testing.T) {
-	for _, p := range listWithCgo(t, "./pkg/...", "./internal/...", "./cmd/...", "./resource-agents/...", "./fencing/...") {
+	for _, p := range listWithCgo(t, "./pkg/...", "./cmd/...", "./resource-agents/...", "./fencing/...") {
 		if slices.Contains(p.Imports, module+"test/sim") {
 			t.Errorf("%s imports test/sim", strings.TrimPrefix(p.ImportPath, module))
 		}

@@ -53,7 +53,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	flags.StringVar(&o.only, "only", "", "parts of the IDs to run, separated by commas")
 	flags.IntVar(&o.sample, "sample", 0, "number of conditions to change, instead of the list")
 	flags.Uint64Var(&o.seed, "seed", 1, "chooses the sample; 0: a fresh seed")
-	flags.StringVar(&o.in, "in", "", "directories below pkg, or internal, to sample from; default: "+strings.Join(safetyCode, " "))
+	flags.StringVar(&o.in, "in", "", "directories below pkg to sample from; default: "+strings.Join(safetyCode, " "))
 	flags.StringVar(&o.replay, "replay", "", "IDs of sampled mutants to run, instead of the list")
 	parallel := flags.Int("parallel", 2, "number of mutants at a time")
 	limit := flags.Duration("limit", time.Minute, "timeout of the tests of one package, for the list")

@@ -11,9 +11,11 @@ import (
 	"strings"
 )
 
-// safetyCode lists the directories below pkg from which mutants are sampled, with their subdirectories. "internal" is
-// the folder beside pkg.
-var safetyCode = []string{"core", "cluster", "install", "internal", "node", "notify", "opennebula", "operate", "pacemaker", "planned", "volume", "web"}
+// safetyCode lists the directories below pkg from which mutants are sampled, with their subdirectories.
+var safetyCode = []string{
+	"core", "storage/takeover", "storage/rollback", "storage/cephnotify", "history", "whatif", "node", "config", "cluster", "status", "admin",
+	"notify", "volume", "pacemaker", "opennebula", "plan", "roll", "power", "install", "web",
+}
 
 // parseScope returns the directories of -in from the module's root, and all safety code if there is none.
 func parseScope(text string) ([]string, error) {
@@ -27,10 +29,7 @@ func parseScope(text string) ([]string, error) {
 		if !isBelow(name, safetyCode) {
 			return nil, fmt.Errorf("%s is not safety code: choose from %s, or their subdirectories", name, strings.Join(safetyCode, ", "))
 		}
-		if !isBelow(name, []string{"internal"}) {
-			name = "pkg/" + name
-		}
-		scope = append(scope, name)
+		scope = append(scope, "pkg/"+name)
 	}
 	return scope, nil
 }

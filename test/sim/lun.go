@@ -41,7 +41,7 @@ func (img *image) onLUN(p *process, s *span, n *node, do func(context.Context, t
 // withLock takes the node's lock for the LUN, and calls do with the paths that work then.
 func (img *image) withLock(p *process, s *span, n *node, do func(context.Context, takeover.LUN) error) error {
 	if img.target == nil {
-		img.target, img.users = takeovertest.New(&img.epoch), map[*node]*process{}
+		img.target, img.users = takeovertest.NewTarget(&img.epoch), map[*node]*process{}
 		img.target.NoAbort = p.w.shape.NoAbort
 	}
 	for img.users[n] != nil && !img.users[n].gone {

@@ -21,6 +21,17 @@ import (
 // of a stored file. Only the errors in them are replaced.
 var speakToPrograms = []string{
 	"pkg/base/program",
+	"pkg/driver",
+	"pkg/network",
+	"pkg/node/probe",
+	"pkg/storage/blockfs",
+	"pkg/storage/cephcli",
+	"pkg/storage/cephmon",
+	"pkg/storage/dmcache",
+	"pkg/storage/imagefs",
+	"pkg/storage/krbd",
+	"pkg/storage/lun",
+	"pkg/storage/rbd",
 	"pkg/base/xmlrpc",
 	"pkg/node/guard/lease_file.go",
 	"pkg/node/guard/peers.go",
@@ -107,7 +118,7 @@ func writeOverlay(t *testing.T) string {
 	r := replacer{stored: string(stored)}
 	dir := t.TempDir()
 	replaced := map[string]string{}
-	for i, file := range productFiles(t, "pkg", "internal") {
+	for i, file := range productFiles(t, "pkg") {
 		if file.path == storedForms {
 			continue
 		}

@@ -18,13 +18,15 @@ var searches = []string{
 var readOtherText = map[string]string{
 	"pkg/history/author.go": "the stored name of a request's author",
 
+	"pkg/driver":  "the output of other programs, and files of the kernel",
+	"pkg/network": "the output of other programs, and files of the kernel",
+	"pkg/storage": "the output of other programs, and files of the kernel",
+
 	"cmd/keepone-notify/mail.go":        "errors of the mail library and of SMTP servers",
 	"fencing/fence_keepone/corosync.go": "the output of corosync-cmapctl",
-	"pkg/storage/cephconf/keyring.go":       "Ceph's keyrings",
-	"pkg/config/setting.go":     "the reference of a setting, whose first sentence becomes a comment",
-	"pkg/config/toml.go":        "errors of the TOML library",
+	"pkg/config/setting.go":             "the reference of a setting, whose first sentence becomes a comment",
+	"pkg/config/toml.go":                "errors of the TOML library",
 	"pkg/cluster/pki/invitation.go":     "a command line that an operator has pasted",
-	"pkg/base/program":                         "the output of other programs, and files of the kernel",
 	"pkg/install/adopt":                 "the output of rsync and systemctl",
 	"pkg/install/bridge/ifupdown.go":    "/etc/network/interfaces",
 	"pkg/install/remote/facts.go":       "the output of keepone --version on another machine",
@@ -33,9 +35,9 @@ var readOtherText = map[string]string{
 	"pkg/node/helper/cgroup.go":         "cgroup.events",
 	"pkg/opennebula/repairs.go":         "a command line",
 
-	"pkg/pacemaker/ocf/node/attributes.go":       "the output of attrd_updater",
-	"pkg/volume/source/unpack.go":       "the output of tar and cp",
-	"pkg/opennebula/vmfiles/vmfiles.go": "the line protocol of keepone-host vm-files",
+	"pkg/pacemaker/ocf/node/attributes.go": "the output of attrd_updater",
+	"pkg/volume/source/unpack.go":          "the output of tar and cp",
+	"pkg/opennebula/vmfiles/vmfiles.go":    "the line protocol of keepone-host vm-files",
 }
 
 // words matches a part of a sentence: a word beside a space, or the end of a sentence.
@@ -60,7 +62,7 @@ func searchedWords(call *ast.CallExpr) string {
 
 func TestNoCodeSearchesForWords(t *testing.T) {
 	used := map[string]bool{}
-	for _, file := range productFiles(t, "pkg", "internal", "cmd", "fencing", "resource-agents") {
+	for _, file := range productFiles(t, "pkg", "cmd", "fencing", "resource-agents") {
 		ast.Inspect(file.syntax, func(node ast.Node) bool {
 			call, isCall := node.(*ast.CallExpr)
 			if !isCall || searchedWords(call) == "" {

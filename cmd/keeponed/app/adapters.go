@@ -190,7 +190,7 @@ func scopes(file config.NodeFile, log *slog.Logger) func(context.Context, core.S
 	if !systemd.Running() || file.CgroupRoot != release.DefaultCgroupRoot {
 		return nil
 	}
-	limit := clock.New(scopeTimeout, maxScopeTimeout)
+	limit := clock.NewPace(scopeTimeout, maxScopeTimeout)
 	return func(ctx context.Context, service core.ServiceName, pid int) (string, error) {
 		scope := systemd.Scope{
 			Path: release.Scope(file.CgroupRoot, service), Description: "keepone: container of " + string(service),

@@ -153,7 +153,7 @@ func New(o Options) (*App, error) {
 		a.programs = filepath.Dir(own)
 	}
 	a.containers = &container.Containers{Binary: o.Binary, RunDir: o.File.RunDir, VolumesDir: o.File.VolumesDir}
-	a.prober = probe.New(a.containers, id.Unseal, o.Log)
+	a.prober = probe.NewProber(a.containers, id.Unseal, o.Log)
 	a.observer = observe.New(o.File.Name, boottime.Now(), func() { wake(a.decideNow) })
 	a.guard = newGuardLink(a)
 	a.checks = newChecks(a)
@@ -162,7 +162,7 @@ func New(o Options) (*App, error) {
 
 // ceph returns the settings for helpers. They follow a rotation of the key.
 func (a *App) ceph() storage.Ceph {
-	return storage.Ceph{Conf: a.file.Ceph.Conf, Monitors: filepath.Join(a.file.DataDir, cephconf.File)}.Following(a.cephUser)
+	return storage.Ceph{Conf: a.file.Ceph.Conf, Monitors: filepath.Join(a.file.DataDir, cephconf.MonitorsFile)}.Following(a.cephUser)
 }
 
 // preparedStarter passes each plan to the features before it starts the activation.

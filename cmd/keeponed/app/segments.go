@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
-// CheckNetwork implements readiness.NetworkChecker.
+// CheckNetwork implements doctor.Host.
 func (host) CheckNetwork(ctx context.Context, network core.NetworkSpec) error {
 	return doctor.CheckLocalNetwork(ctx, network)
 }

@@ -2,7 +2,7 @@
 //
 //	parts.go   the files of one node
 //	bundle.go  the part in the command line, which writes the archive
-//	server     the part in keeponed, which serves the files to the other nodes
+//	server.go  the part in keeponed, which serves the files to the other nodes
 //
 // No part may contain a secret. The lab case operator/day searches an archive for them.
 package support

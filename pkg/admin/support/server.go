@@ -1,4 +1,3 @@
-// Package server is the part of a support bundle in keeponed, which the command line must not link.
 package support
 
 import (
@@ -16,6 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
+
+// This file is the part in keeponed, which serves the files of its node to the others.
 
 // Register lets root on any node read the parts of all nodes. That needs neither a leader nor the newest State.
 func Register(d *plugin.Daemon) {

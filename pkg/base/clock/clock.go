@@ -1,4 +1,4 @@
-// Package clock is for code that waits and that the simulator runs too. Such code waits only
+// Package clock provides waits and timeouts, in real or in virtual time. Code that the simulator runs waits only
 // through this package. It uses the clock that its context carries, or else the real one. The
 // simulator's clock has virtual time.
 package clock

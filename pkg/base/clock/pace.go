@@ -1,5 +1,3 @@
-// Package pace adapts timeouts to the speed of this node. A fixed timeout that suits a fast node would keep a
-// slow one from ever completing a step, because each attempt would be cancelled at the same point.
 package clock
 
 import (
@@ -7,6 +5,9 @@ import (
 	"sync"
 	"time"
 )
+
+// This file adapts timeouts to the speed of this node. A fixed timeout that suits a fast node would keep a slow one from ever
+// completing a step, because each attempt would be cancelled at the same point. It must not be used for a lease.
 
 // margin is how many times as long as the last one a step may take.
 const margin = 4
@@ -20,8 +21,8 @@ type Pace struct {
 	limit time.Duration
 }
 
-// New returns a Pace that starts with the usual limit.
-func New(usual, most time.Duration) *Pace { return &Pace{usual: usual, most: most, limit: usual} }
+// NewPace returns a Pace that starts with the usual limit.
+func NewPace(usual, most time.Duration) *Pace { return &Pace{usual: usual, most: most, limit: usual} }
 
 // Limit returns the timeout of the next step.
 func (p *Pace) Limit() time.Duration {

@@ -11,7 +11,7 @@ import (
 // TestSlowNode: a step that needs five times the usual limit is completed, and the next one at once.
 func TestSlowNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New(5*time.Second, time.Minute)
+		p := NewPace(5*time.Second, time.Minute)
 		needs := 25 * time.Second
 		step := func(ctx context.Context, _ time.Duration) error {
 			select {
@@ -40,7 +40,7 @@ func TestSlowNode(t *testing.T) {
 
 func TestLimitIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New(5*time.Second, 12*time.Second)
+		p := NewPace(5*time.Second, 12*time.Second)
 		for range 4 {
 			_ = p.Run(t.Context(), func(ctx context.Context, _ time.Duration) error { <-ctx.Done(); return ctx.Err() })
 		}
@@ -53,7 +53,7 @@ func TestLimitIsBounded(t *testing.T) {
 // TestOtherErrors: neither a refusal nor the caller's own end says anything about the node's speed.
 func TestOtherErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New(5*time.Second, time.Minute)
+		p := NewPace(5*time.Second, time.Minute)
 		_ = p.Run(t.Context(), func(context.Context, time.Duration) error { return errors.New("refused") })
 		ctx, cancel := context.WithTimeout(t.Context(), 4900*time.Millisecond)
 		defer cancel()

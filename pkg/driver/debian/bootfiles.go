@@ -1,7 +1,7 @@
-// Package bootfiles contains the systemd drop-ins that start oned and its database first when a
-// container boots. The debian driver writes them into a new container, and package faststart offers them
-// for existing ones.
 package debian
+
+// This file contains the systemd drop-ins that start oned and its database first when a container boots. A new container gets
+// them, and package faststart offers them for existing ones.
 
 import _ "embed"
 
@@ -12,15 +12,15 @@ var (
 	mariaDBDropIn string
 )
 
-// File is a file in the container, owned by root and with mode 644.
-type File struct {
+// BootFile is a file in the container, owned by root and with mode 644.
+type BootFile struct {
 	Path string
 	Text []byte
 }
 
-// All returns the drop-ins of oned and of MariaDB, in this order.
-func All() []File {
-	return []File{
+// BootFiles returns the drop-ins of oned and of MariaDB, in this order.
+func BootFiles() []BootFile {
+	return []BootFile{
 		{Path: "/etc/systemd/system/opennebula.service.d/keepone-boot.conf", Text: []byte(onedDropIn)},
 		{Path: "/etc/systemd/system/mariadb.service.d/keepone-boot.conf", Text: []byte(mariaDBDropIn)},
 	}

@@ -1,4 +1,4 @@
-// Package debian makes a new Debian container with mmdebstrap, ready for the packages of OpenNebula.
+// Package debian creates Debian containers for OpenNebula with mmdebstrap, and packs installed packages again.
 package debian
 
 import (
@@ -124,7 +124,7 @@ func (c Container) configure(dir, root string) error {
 	for _, unit := range masked {
 		errs = append(errs, replaceByLink(filepath.Join(root, "etc/systemd/system", unit), "/dev/null"))
 	}
-	for _, file := range All() {
+	for _, file := range BootFiles() {
 		path := filepath.Join(root, file.Path)
 		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755), write(path, string(file.Text)))
 	}

@@ -39,7 +39,7 @@ func TestConfigure(t *testing.T) {
 	if err := (Container{HostName: "one"}).configure(dir, dir+"/rootfs"); err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range All() {
+	for _, file := range BootFiles() {
 		if text, err := os.ReadFile(dir + "/rootfs" + file.Path); err != nil || !slices.Equal(text, file.Text) {
 			t.Errorf("%s: %q, %v", file.Path, text, err)
 		}

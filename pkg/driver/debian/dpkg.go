@@ -1,5 +1,3 @@
-// Package dpkg packs an installed Debian package again, so that other nodes get the same version
-// without a package file.
 package debian
 
 import (
@@ -14,6 +12,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/program"
 )
+
+// This file packs an installed package again, so that other nodes get the same version without a package file.
 
 // Repack writes a package file with what is installed of the named package, and returns its path in
 // dir. root is "/", or the root of another system. A configuration file that was edited here is left

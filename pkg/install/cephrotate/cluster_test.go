@@ -55,7 +55,7 @@ type testCluster struct {
 func newTestCluster(t *testing.T) *testCluster {
 	c := &testCluster{
 		t: t, OneMember: &requeststest.OneMember{}, nodes: map[core.NodeName]*node{}, beforeEffect: func() error { return nil },
-		users: map[string]string{"keepone": cephconf.Sample(cephconf.AES)}, noMarking: map[string]bool{}, noBlock: map[string]bool{},
+		users: map[string]string{"keepone": cephconf.SampleKey(cephconf.AES)}, noMarking: map[string]bool{}, noBlock: map[string]bool{},
 	}
 	c.Has = core.State{Cluster: "test", Level: core.LevelHostSettings, Nodes: map[core.NodeName]core.Node{}}
 	c.Has.Spec.Services = []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one", Mapper: core.MapperKernel}}}
@@ -90,7 +90,7 @@ func (c *testCluster) startDaemon(name core.NodeName, nodeFile string) {
 	c.nodes[name] = &node{
 		name: name, nodeFile: file.Path, runDir: file.RunDir, saved: file.Ceph.User, user: storage.NewCephUser(file.Ceph.User, file.Ceph.Keyring),
 		cluster: c, unseal: c.Unseal, log: slog.New(slog.DiscardHandler),
-		checks: keyChecks{library: c.connect, kernel: func(_ context.Context, keyType cephconf.Type) error {
+		checks: keyChecks{library: c.connect, kernel: func(_ context.Context, keyType cephconf.KeyType) error {
 			if name == c.oldKernel && keyType != cephconf.AES {
 				return &cephconf.UnsupportedError{Type: keyType, Kernel: "6.1"}
 			}
@@ -246,9 +246,9 @@ func (c *testCluster) CopyUser(_ context.Context, from, to, keyType string) (str
 			return cephcli.ErrNoUser
 		case c.users[to] != "":
 		case keyType == "aes256k":
-			c.users[to] = cephconf.Sample(cephconf.AES256K)
+			c.users[to] = cephconf.SampleKey(cephconf.AES256K)
 		default:
-			c.users[to] = cephconf.Sample(cephconf.AES)
+			c.users[to] = cephconf.SampleKey(cephconf.AES)
 		}
 		return nil
 	})

@@ -43,7 +43,7 @@ type command struct {
 	// isRejected reports whether Ceph rejects the key in a keyring.
 	isRejected func(ctx context.Context, user, keyring string) (bool, error)
 	// currentType is the type of this node's key, or 0 if it is unknown.
-	currentType cephconf.Type
+	currentType cephconf.KeyType
 }
 
 // Run starts a rotation, or continues the one in progress as far as possible.
@@ -56,7 +56,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 		return err
 	}
 	client := func(user, keyring string) cephcli.Client {
-		return cephcli.Client{Conf: node.Ceph.Conf, Keyring: keyring, User: user, MonitorsFile: filepath.Join(node.DataDir, cephconf.File)}
+		return cephcli.Client{Conf: node.Ceph.Conf, Keyring: keyring, User: user, MonitorsFile: filepath.Join(node.DataDir, cephconf.MonitorsFile)}
 	}
 	cmd := command{Options: o, c: c, isRejected: func(ctx context.Context, user, keyring string) (bool, error) {
 		return client(user, keyring).IsRejected(ctx)
@@ -163,7 +163,7 @@ func (cmd *command) switchNodes(ctx context.Context, r Rotation) (Rotation, erro
 	if err != nil {
 		return r, err
 	}
-	keyType, err := cephconf.TypeOf(key)
+	keyType, err := cephconf.TypeOfKey(key)
 	if err != nil {
 		return r, fmt.Errorf("read the key of client.%s: %w", r.To, err)
 	}
@@ -178,7 +178,7 @@ func (cmd *command) switchNodes(ctx context.Context, r Rotation) (Rotation, erro
 // newKey returns the key of the new user, which it creates if it has the admin key.
 func (cmd *command) newKey(ctx context.Context, r Rotation) (string, error) {
 	if cmd.NewKeyring != "" {
-		if err := cephconf.Check("", cmd.NewKeyring, r.To); err != nil {
+		if err := cephconf.CheckFiles("", cmd.NewKeyring, r.To); err != nil {
 			return "", fmt.Errorf("%w: %w", console.ErrRefused, err)
 		}
 		key, err := cephconf.Key(cmd.NewKeyring, r.To)

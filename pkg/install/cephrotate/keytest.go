@@ -26,7 +26,7 @@ type keyChecks struct {
 	// library sends one request to Ceph on a new connection as the user.
 	library func(ctx context.Context, user, keyring string, r helper.Request) (helper.Response, error)
 	// kernel returns an error if the kernel can't map a volume with a key of the type.
-	kernel func(context.Context, cephconf.Type) error
+	kernel func(context.Context, cephconf.KeyType) error
 }
 
 func realChecks(helpers helper.Helpers, settings storage.Ceph) keyChecks {
@@ -42,7 +42,7 @@ func realChecks(helpers helper.Helpers, settings storage.Ceph) keyChecks {
 			r.Limit = requestTimeout
 			return control.Do(ctx, r)
 		},
-		kernel: func(ctx context.Context, keyType cephconf.Type) error {
+		kernel: func(ctx context.Context, keyType cephconf.KeyType) error {
 			if err := dmcache.CheckKernel(ctx, nil); err != nil { // it loads the modules
 				return err
 			}
@@ -78,7 +78,7 @@ func (n *node) test(ctx context.Context, state *core.State, user, key string) er
 // testKernel checks the key's type if a service would be mapped by the kernel here. With the mapper "auto", the node
 // falls back to the library.
 func (n *node) testKernel(ctx context.Context, state *core.State, key string) error {
-	keyType, err := cephconf.TypeOf(key)
+	keyType, err := cephconf.TypeOfKey(key)
 	if err != nil {
 		return err
 	}

@@ -155,7 +155,7 @@ func (s *server) switchNodes(ctx context.Context, c requests.Caller, in step, se
 	if err := checkCluster(&state); err != nil {
 		return result{}, err
 	}
-	if _, err := cephconf.TypeOf(in.Key); err != nil {
+	if _, err := cephconf.TypeOfKey(in.Key); err != nil {
 		return result{}, rpc.Refuse("the key of client.%s: %v", in.To, err)
 	}
 	sealed, err := s.Keys.Seal(in.Key)

@@ -57,7 +57,7 @@ func PrintRemoval(ctx context.Context, c *console.Console, state *core.State, is
 	if err != nil {
 		return err
 	}
-	client := cephcli.Client{Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, cephconf.File)}
+	client := cephcli.Client{Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, cephconf.MonitorsFile)}
 	if r.blocklist, err = client.Blocklist(ctx); err != nil {
 		return err
 	}

@@ -1,5 +1,3 @@
-// Package prober runs the probes of the services on this node, and of their clones. The agent decides
-// what follows from a result.
 package probe
 
 import (
@@ -19,6 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 )
+
+// This file runs the probes of the services on this node, and of their clones.
 
 // Prober implements agent.Prober with pkg/node/probe. It builds the probes of a service once for each cluster document.
 type Prober struct {
@@ -40,8 +40,8 @@ type Prober struct {
 	probes map[string]Probe
 }
 
-// New returns the Prober of the services in containers. unseal decrypts the passwords of probes.
-func New(containers *container.Containers, unseal func(string) (string, error), log *slog.Logger) *Prober {
+// NewProber returns the Prober of the services in containers. unseal decrypts the passwords of probes.
+func NewProber(containers *container.Containers, unseal func(string) (string, error), log *slog.Logger) *Prober {
 	return &Prober{
 		unseal: unseal, dial: containers.Dial, login: containers.Login, log: log, work: containers.Work,
 		exec: func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error) {

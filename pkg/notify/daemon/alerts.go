@@ -1,4 +1,3 @@
-// Package alerts adds an event to the history when the finding of a status.Alert has lasted, and when it is over.
 package daemon
 
 import (
@@ -17,6 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
+
+// This file adds an event to the history when the finding of a status.Alert has lasted, and when it is over.
 
 const (
 	interval = 15 * time.Second
@@ -38,8 +39,8 @@ type stored struct {
 	Count    int              // how often it was raised
 }
 
-// Recorder watches the alerts while its node is the leader.
-type Recorder struct {
+// AlertRecorder watches the alerts while its node is the leader.
+type AlertRecorder struct {
 	Cluster  table.Cluster
 	Leads    func() bool
 	Facts    func(context.Context) api.Facts
@@ -63,7 +64,7 @@ type changeKey struct {
 }
 
 // Run returns when ctx is cancelled.
-func (r *Recorder) Run(ctx context.Context) {
+func (r *AlertRecorder) Run(ctx context.Context) {
 	for clock.Pause(ctx, interval) == nil {
 		if err := r.round(ctx); err != nil && ctx.Err() == nil {
 			r.Log.Warn("an alert was not added to the history", "err", err)
@@ -71,7 +72,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-func (r *Recorder) round(ctx context.Context) error {
+func (r *AlertRecorder) round(ctx context.Context) error {
 	state, _ := r.Cluster.Watch()
 	if !r.Leads() || state.Level < core.LevelPatience { // below that level, events have no facts
 		r.since = nil
@@ -88,7 +89,7 @@ func (r *Recorder) round(ctx context.Context) error {
 }
 
 // due returns the commands for the changes that have lasted long enough, and for the rows that have expired.
-func (r *Recorder) due(snapshot api.Snapshot) ([]core.SetRow, error) {
+func (r *AlertRecorder) due(snapshot api.Snapshot) ([]core.SetRow, error) {
 	state, now := &snapshot.State, snapshot.Facts.Now
 	before := r.since
 	r.since = map[changeKey]core.Time{}

@@ -17,7 +17,7 @@ import (
 type site struct {
 	t        *testing.T
 	snapshot api.Snapshot
-	recorder Recorder
+	recorder AlertRecorder
 	received uint64
 
 	rank     status.Rank

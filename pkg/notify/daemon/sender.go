@@ -19,7 +19,7 @@ import (
 // Register adds this feature to a daemon.
 func Register(d *plugin.Daemon) {
 	t := targets{
-		Program: notify.In(d.Programs), unseal: d.Keys.Unseal,
+		Program: notify.NotifierIn(d.Programs), unseal: d.Keys.Unseal,
 		test: func() notify.Message {
 			return notify.Test(d.Requests.Cluster.State().Spec.Cluster, d.File.Name, time.Now())
 		},
@@ -34,7 +34,7 @@ func Register(d *plugin.Daemon) {
 	t.sent = messages.Retry
 	server{d.Requests, t}.handle()
 	d.Own = append(d.Own, messages.AddOwn)
-	recorder := &Recorder{Cluster: d.Requests.Cluster, Leads: d.Leads, Facts: d.Requests.Facts, Features: d.Views, Log: d.Log}
+	recorder := &AlertRecorder{Cluster: d.Requests.Cluster, Leads: d.Leads, Facts: d.Requests.Facts, Features: d.Views, Log: d.Log}
 	d.WhenCurrent(messages.Run, recorder.Run)
 }
 
@@ -52,7 +52,7 @@ func (m member) Propose(ctx context.Context, command core.Command) (core.Outcome
 
 // targets starts keepone-notify for each message. It implements tester.
 type targets struct {
-	notify.Program
+	notify.Notifier
 	unseal func(string) (string, error)
 	test   func() notify.Message
 	sent   func(target string) // called after a test message

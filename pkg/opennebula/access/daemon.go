@@ -1,4 +1,4 @@
-// Package access contains what the jobs of package frontend share: the daemon, and the ways to reach a front-end, its
+// Package access contains what the jobs for OpenNebula share: the daemon, and the ways to reach a front-end, its
 // hosts and the cluster.
 package access
 

@@ -24,7 +24,7 @@ const units = "/etc/systemd/system/"
 // Boot returns the files with which systemd starts oned and its database first.
 func Boot() []File {
 	var files []File
-	for _, f := range debian.All() {
+	for _, f := range debian.BootFiles() {
 		files = append(files, File(f))
 	}
 	return files

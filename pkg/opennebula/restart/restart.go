@@ -35,6 +35,9 @@
 //	forecast.go     the same decisions for `keepone what-if`
 //	unmanaged.go    and for `keepone assess`
 //
+// To find out why a VM was not restarted, read mayAct in pass.go, package hoststate, vmCase.decide in policy.go,
+// vmstate/obstacle.go and place.go, in that order. If its host was never proven off, read silent.go and storagefence.go.
+//
 // A VM starts on another host only if no host reports it, and its own host is proven off as a whole, is cut off from all the
 // VM's disks, or confirms that nothing there writes for the VM (I3). vmstate.UncutWrites decides for which VMs Ceph's blocklist
 // is enough. Every other start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second copy.

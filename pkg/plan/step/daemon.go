@@ -1,4 +1,3 @@
-// Package daemon contains what rolls and the power plan need from keeponed: commits, requests, and queries of Ceph.
 package step
 
 import (

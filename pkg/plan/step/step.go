@@ -1,4 +1,4 @@
-// Package step contains the result type of the steps of a plan.
+// Package step contains what the steps of a plan share: their result, and their commits, requests and queries of Ceph.
 package step
 
 import (

@@ -1,4 +1,4 @@
-// Package daemon connects rolls and the power plan to keeponed. The packages below planned/internal carry them out.
+// Package daemon connects rolls and the power plan to keeponed.
 package daemon
 
 import (

@@ -50,7 +50,7 @@ type Ceph struct {
 func NewCeph(connect func() Connection) *Ceph {
 	c := &Ceph{
 		connect: connect, inspector: connect(), fresh: make(chan Connection, 1), cutters: map[string]Connection{},
-		inspections: clock.New(inspectTimeout, maxInspectTimeout), checks: clock.New(checkTimeout, maxCheckTimeout), cutOffs: clock.New(cutOffTimeout, maxCutOffTimeout),
+		inspections: clock.NewPace(inspectTimeout, maxInspectTimeout), checks: clock.NewPace(checkTimeout, maxCheckTimeout), cutOffs: clock.NewPace(cutOffTimeout, maxCutOffTimeout),
 	}
 	c.fresh <- connect()
 	return c

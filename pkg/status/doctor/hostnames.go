@@ -28,7 +28,7 @@ func resolveHosts(ctx context.Context, nodes []core.NodeSpec, cephConf string) m
 	defer cancel()
 	hosts := bmcHosts(nodes)
 	if text, err := os.ReadFile(cephConf); err == nil { // the storage checks report an error
-		hosts = append(hosts, hostNames(cephconf.Setting(string(text)))...)
+		hosts = append(hosts, hostNames(cephconf.MonHostSetting(string(text)))...)
 	}
 	found := map[string]string{}
 	var mu sync.Mutex
@@ -84,7 +84,7 @@ func bmcHosts(nodes []core.NodeSpec) []string {
 // hostNames returns the host names in the address of a BMC, or in a mon_host of Ceph's. It leaves out
 // IP addresses.
 func hostNames(list string) []string {
-	return slices.DeleteFunc(cephconf.Hosts(list), func(host string) bool {
+	return slices.DeleteFunc(cephconf.MonHosts(list), func(host string) bool {
 		_, err := netip.ParseAddr(host)
 		return err == nil
 	})
@@ -94,11 +94,11 @@ func hostNames(list string) []string {
 // they would not. known is the file with the monitors that Ceph has reported. It returns nil if there
 // is none.
 func monitorsProblem(ctx context.Context, cephConf, known string) *string {
-	monitors := cephconf.Load(known)
+	monitors := cephconf.LoadMonitors(known)
 	text, err := os.ReadFile(cephConf)
 	if err != nil || len(monitors.Monitors) == 0 { // the storage checks report an error
 		return nil
 	}
-	problem := monitors.Problem(ctx, cephconf.Setting(string(text)), cephConf)
+	problem := monitors.Problem(ctx, cephconf.MonHostSetting(string(text)), cephConf)
 	return &problem
 }

@@ -19,7 +19,7 @@ func TestMonHosts(t *testing.T) {
 		"[client]\n mon-host=[v2:a.lan:3300/0,v1:a.lan:6789/0],[v2:[fd00::1]:3300/0] # not b": {"a.lan"},
 		"mon_host = mon-a mon-b:6789,\"mon-c\"; not d\r\nmon_hosts = e":                       {"mon-a", "mon-b", "mon-c"},
 	} {
-		if got := hostNames(cephconf.Setting(conf)); !slices.Equal(got, want) {
+		if got := hostNames(cephconf.MonHostSetting(conf)); !slices.Equal(got, want) {
 			t.Errorf("%q: %q, want %q", conf, got, want)
 		}
 	}
@@ -31,11 +31,11 @@ func TestMonHosts(t *testing.T) {
 
 func TestDoctorMonitors(t *testing.T) {
 	dir := t.TempDir()
-	conf, known := filepath.Join(dir, "ceph.conf"), filepath.Join(dir, cephconf.File)
+	conf, known := filepath.Join(dir, "ceph.conf"), filepath.Join(dir, cephconf.MonitorsFile)
 	if got := monitorsProblem(t.Context(), conf, known); got != nil {
 		t.Errorf("before Ceph was reached: %q", *got)
 	}
-	all := cephconf.Known{Setting: "10.0.0.1", Monitors: []string{"[v2:10.0.0.1:3300,v1:10.0.0.1:6789]", "[v2:10.0.0.2:3300]", "[v2:10.0.0.3:3300]"}}
+	all := cephconf.Monitors{Setting: "10.0.0.1", Monitors: []string{"[v2:10.0.0.1:3300,v1:10.0.0.1:6789]", "[v2:10.0.0.2:3300]", "[v2:10.0.0.3:3300]"}}
 	if err := all.Save(known); err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ type Mapper struct {
 type kernelClient struct {
 	host      Host
 	user      func() (name, keyring string) // nil: the key is not checked
-	checkType func(cephconf.Type) error
+	checkType func(cephconf.KeyType) error
 
 	balancesReads atomic.Bool // according to the last check of Ceph
 
@@ -46,13 +46,13 @@ var errReadBalancer = errors.New("the kernel does not support the pg-upmap-prima
 // kernelCheck is a result of kernelClient.check.
 type kernelCheck struct {
 	at      time.Time // zero: not checked yet
-	keyType cephconf.Type
+	keyType cephconf.KeyType
 	err     error
 }
 
 // isCurrent reports whether the result can be used instead of a new check. isNeeded is true if the node has no other
 // client to fall back on.
-func (c kernelCheck) isCurrent(keyType cephconf.Type, age time.Duration, isNeeded bool) bool {
+func (c kernelCheck) isCurrent(keyType cephconf.KeyType, age time.Duration, isNeeded bool) bool {
 	switch {
 	case c.at.IsZero() || c.keyType != keyType:
 		return false
@@ -95,12 +95,12 @@ func (k *kernelClient) check(ctx context.Context, isNeeded bool) error {
 	return err
 }
 
-func (k *kernelClient) keyType() (t cephconf.Type, isNew bool) {
+func (k *kernelClient) keyType() (t cephconf.KeyType, isNew bool) {
 	if k.user == nil {
 		return 0, false
 	}
 	name, keyring := k.user()
-	return cephconf.NewType(keyring, name)
+	return cephconf.NewKeyType(keyring, name)
 }
 
 // forget makes the next check query the kernel again.

@@ -59,12 +59,12 @@ func (c recordingConnection) Do(ctx context.Context, r helper.Request) (helper.R
 	return c.Connection.Do(ctx, r)
 }
 
-func newKeyedNode(t *testing.T, key cephconf.Type) *keyedNode {
+func newKeyedNode(t *testing.T, key cephconf.KeyType) *keyedNode {
 	t.Helper()
 	n := &keyedNode{keyring: filepath.Join(t.TempDir(), "keyring"), ceph: &fakeCeph{image: storage.Image{Size: 1, By: "10.0.0.1:0/7"}}}
 	n.storage = NewStorage(NewCeph(func() Connection { return recordingConnection{n.ceph.connect(), n} }), ourLinks, n)
 	n.storage.FollowKey(func() (name, keyring string) { return "ha", n.keyring })
-	n.storage.kernel.checkType = func(t cephconf.Type) error {
+	n.storage.kernel.checkType = func(t cephconf.KeyType) error {
 		n.keyTests++
 		if n.isNewKernel {
 			return nil
@@ -75,9 +75,9 @@ func newKeyedNode(t *testing.T, key cephconf.Type) *keyedNode {
 	return n
 }
 
-func (n *keyedNode) setKey(t *testing.T, key cephconf.Type) {
+func (n *keyedNode) setKey(t *testing.T, key cephconf.KeyType) {
 	t.Helper()
-	if err := os.WriteFile(n.keyring, []byte("[client.ha]\n\tkey = "+cephconf.Sample(key)+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(n.keyring, []byte("[client.ha]\n\tkey = "+cephconf.SampleKey(key)+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -99,7 +99,7 @@ func TestMapperOfNode(t *testing.T) {
 	noModule := errors.New("no module rbd")
 	for name, c := range map[string]struct {
 		mapper    string
-		key       cephconf.Type
+		key       cephconf.KeyType
 		newKernel bool
 		modules   error
 		uses      string

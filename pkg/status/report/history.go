@@ -56,7 +56,7 @@ type Event struct {
 	// an upper bound. Missing otherwise
 	AtLeast bool `json:"atLeast,omitempty"`
 
-	Stored core.Event `json:"-"` // for package event
+	Stored core.Event `json:"-"` // for package history
 
 	isBeforeFirstRun bool   // its service was still being installed
 	blackout         uint64 // the event with the time that its phases lack, or 0

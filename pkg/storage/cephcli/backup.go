@@ -19,7 +19,7 @@ func (c Client) RBD(ctx context.Context, args ...string) ([]byte, error) {
 }
 
 func (c Client) stream(ctx context.Context, in io.Reader, out io.Writer, args ...string) error {
-	if err := cephconf.Check(c.Conf, c.Keyring, c.User); err != nil { // else the program aborts
+	if err := cephconf.CheckFiles(c.Conf, c.Keyring, c.User); err != nil { // else the program aborts
 		return fmt.Errorf("%w: %w", ErrDenied, err)
 	}
 	return explain(program.Stream(ctx, in, out, append(append([]string{"rbd"}, c.connection(ctx)...), args...)...))

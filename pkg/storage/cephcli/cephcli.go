@@ -38,8 +38,8 @@ func (c Client) connection(ctx context.Context) []string {
 	if err != nil || c.MonitorsFile == "" {
 		return args // the program reports an error
 	}
-	configured := cephconf.Setting(string(conf))
-	if extended := cephconf.Load(c.MonitorsFile).Extend(ctx, configured); extended != configured {
+	configured := cephconf.MonHostSetting(string(conf))
+	if extended := cephconf.LoadMonitors(c.MonitorsFile).Extend(ctx, configured); extended != configured {
 		args = append(args, "--mon_host", extended)
 	}
 	return args
@@ -60,13 +60,13 @@ func (c Client) ceph(ctx context.Context, args ...string) ([]byte, error) {
 func (c Client) run(ctx context.Context, argv ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if err := cephconf.Check(c.Conf, c.Keyring, c.User); err != nil { // else the program aborts
+	if err := cephconf.CheckFiles(c.Conf, c.Keyring, c.User); err != nil { // else the program aborts
 		return nil, fmt.Errorf("%w: %w", ErrDenied, err)
 	}
 	out, err := program.Output(ctx, append(argv, c.connection(ctx)...)...)
 	err = explain(err)
 	if err != nil && !errors.Is(err, ErrSilent) {
-		if problem := cephconf.Explain(c.Keyring, c.User); problem != nil {
+		if problem := cephconf.ExplainKeyring(c.Keyring, c.User); problem != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDenied, problem)
 		}
 	}

@@ -149,7 +149,7 @@ func parseSessions(data []byte, entity string) ([]string, error) {
 // IsRejected reports whether the monitors reject this client's key. A keyring without the key is an error, because
 // it proves nothing about Ceph.
 func (c Client) IsRejected(ctx context.Context) (bool, error) {
-	if err := errors.Join(cephconf.Check(c.Conf, c.Keyring, c.User), cephconf.Explain(c.Keyring, c.User)); err != nil {
+	if err := errors.Join(cephconf.CheckFiles(c.Conf, c.Keyring, c.User), cephconf.ExplainKeyring(c.Keyring, c.User)); err != nil {
 		return false, err
 	}
 	_, err := c.ceph(ctx, "fsid")

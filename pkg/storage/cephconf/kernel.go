@@ -19,7 +19,7 @@ const errNotSupported = unix.Errno(524)
 
 // UnsupportedError is returned for a type of key that the kernel's client can't use.
 type UnsupportedError struct {
-	Type   Type
+	Type   KeyType
 	Kernel string // as `uname -r` prints it
 }
 
@@ -36,9 +36,9 @@ func (e *UnsupportedError) Error() string {
 //
 // Distributions backport new types, so the kernel's version says nothing. Instead, libceph gets a sample key to
 // parse, in the same way as `rbd device map` passes the real key.
-func CheckKernel(t Type) error { return checkKernel(t, addKey) }
+func CheckKernel(t KeyType) error { return checkKernel(t, addKey) }
 
-func checkKernel(t Type, add func(payload []byte) error) error {
+func checkKernel(t KeyType, add func(payload []byte) error) error {
 	if !t.Known() {
 		// From Linux 7.0 on, libceph parses a key of any type, and fails only when it connects.
 		return &UnsupportedError{Type: t, Kernel: kernelRelease()}

@@ -1,5 +1,5 @@
-// Package cephconf finds errors in the files from which Ceph's library reads its configuration and
-// key. The library itself aborts the process at some characters, and reports a missing key as a rejected one.
+// Package cephconf reads and checks Ceph's files on this machine: ceph.conf, keyrings, and the remembered monitors. None of
+// its errors contains a key.
 package cephconf
 
 import (
@@ -12,10 +12,13 @@ import (
 	"unicode/utf8"
 )
 
-// Check returns an error if Ceph's library would end the process that reads these files, for
+// This file finds errors in the files from which Ceph's library reads its configuration and key. The library itself aborts
+// the process at some characters, and reports a missing key as a rejected one.
+
+// CheckFiles returns an error if Ceph's library would end the process that reads these files, for
 // example because of a byte-order mark. A file that can't be read is no error here: the library
 // reports it.
-func Check(conf, keyring, user string) error {
+func CheckFiles(conf, keyring, user string) error {
 	if data, err := os.ReadFile(conf); err == nil {
 		if problem := encodingProblem(data); problem != "" {
 			return fmt.Errorf("%s:1: %s, which Ceph can't read: save it as UTF-8 without a byte-order mark", conf, problem)
@@ -34,9 +37,9 @@ func Check(conf, keyring, user string) error {
 	return nil
 }
 
-// Explain returns an error that says why Ceph finds no key for the user in the keyring, or nil if it finds one. Call
+// ExplainKeyring returns an error that says why Ceph finds no key for the user in the keyring, or nil if it finds one. Call
 // it only after a connection has failed, because a cluster may need no key.
-func Explain(keyring, user string) error {
+func ExplainKeyring(keyring, user string) error {
 	_, err := Key(keyring, user)
 	return err
 }

@@ -48,13 +48,13 @@ func TestFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			full := strings.NewReplacer("FILE", file, "AGAIN", "write it again with `ceph auth get client.keepone -o "+file+"`")
-			if got, want := text(Check(conf, file, "keepone")), full.Replace(c.check); got != want {
+			if got, want := text(CheckFiles(conf, file, "keepone")), full.Replace(c.check); got != want {
 				t.Errorf("Check: got\n%s\nwant\n%s", got, want)
 			}
 			if c.check != "" {
 				return
 			}
-			if got, want := text(Explain(file, "keepone")), full.Replace(c.explain); got != want {
+			if got, want := text(ExplainKeyring(file, "keepone")), full.Replace(c.explain); got != want {
 				t.Errorf("Explain: got\n%s\nwant\n%s", got, want)
 			}
 		})
@@ -78,7 +78,7 @@ func TestConf(t *testing.T) {
 		if err := os.WriteFile(conf, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := text(Check(conf, "/nonexistent", "keepone")); got != want {
+		if got := text(CheckFiles(conf, "/nonexistent", "keepone")); got != want {
 			t.Errorf("%q: got %q, want %q", saved, got, want)
 		}
 	}

@@ -1,6 +1,3 @@
-// Package monhost remembers the addresses of Ceph's monitors, and adds them to Ceph's setting mon_host.
-// A ceph.conf often names only one monitor. A client that starts after the loss of that monitor would
-// find none, although the others have a quorum.
 package cephconf
 
 import (
@@ -18,36 +15,39 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 )
 
-// File is the name of the file with the Known monitors in the node's data directory.
-const File = "monitors.json"
+// This file remembers the addresses of Ceph's monitors, and adds them to Ceph's setting mon_host. A ceph.conf often names only
+// one monitor. A client that starts after the loss of that monitor would find none, although the others have a quorum.
+
+// MonitorsFile is the name of the file with the Known monitors in the node's data directory.
+const MonitorsFile = "monitors.json"
 
 // resolveTimeout is the timeout for resolving the host names in mon_host. Ceph's library has none, and the name
 // server may be lost together with a monitor.
 const resolveTimeout = time.Second
 
-// Known are the monitors that Ceph has reported.
-type Known struct {
-	// Setting is the mon_host that led to them. With another one, a client may mean another cluster.
+// Monitors are the monitors that Ceph has reported.
+type Monitors struct {
+	// MonHostSetting is the mon_host that led to them. With another one, a client may mean another cluster.
 	Setting string `json:"mon_host"`
 	// Monitors has the addresses of each monitor as mon_host takes them, such as
 	// [v2:10.0.0.1:3300,v1:10.0.0.1:6789].
 	Monitors []string `json:"monitors"`
 }
 
-// Load returns what Save has stored. A file that is missing or damaged has no monitors: Ceph reports
+// LoadMonitors returns what Save has stored. A file that is missing or damaged has no monitors: Ceph reports
 // them again.
-func Load(path string) Known {
-	var known Known
+func LoadMonitors(path string) Monitors {
+	var known Monitors
 	data, err := os.ReadFile(path)
 	if err != nil || json.Unmarshal(data, &known) != nil {
-		return Known{}
+		return Monitors{}
 	}
 	return known
 }
 
 // Save stores the monitors, unless the file has them already.
-func (k Known) Save(path string) error {
-	if is := Load(path); is.Setting == k.Setting && slices.Equal(is.Monitors, k.Monitors) {
+func (k Monitors) Save(path string) error {
+	if is := LoadMonitors(path); is.Setting == k.Setting && slices.Equal(is.Monitors, k.Monitors) {
 		return nil
 	}
 	text, err := json.Marshal(k)
@@ -60,21 +60,21 @@ func (k Known) Save(path string) error {
 // Extend returns the mon_host of a client that has the setting: its own entries, and the known
 // monitors that it lacks. Its own entries stay, because all known monitors may have been replaced. A
 // setting that Ceph did not use for the known monitors is returned as it is.
-func (k Known) Extend(ctx context.Context, setting string) string {
-	hosts := Hosts(setting)
+func (k Monitors) Extend(ctx context.Context, setting string) string {
+	hosts := MonHosts(setting)
 	if len(k.Monitors) == 0 || len(hosts) == 0 || setting != k.Setting {
 		return setting
 	}
 	entries := []string{setting}
 	if slices.ContainsFunc(hosts, isName) { // Ceph takes no addresses with a protocol beside names
 		// A resolved address has no port. The entry of a known monitor has the right one.
-		known := Hosts(strings.Join(k.Monitors, ","))
+		known := MonHosts(strings.Join(k.Monitors, ","))
 		hosts = slices.DeleteFunc(resolve(ctx, hosts), func(host string) bool { return slices.Contains(known, host) })
 		entries = slices.Clone(hosts)
 	}
 	for _, monitor := range k.Monitors {
 		// Ceph's library aborts the process if an address is there twice.
-		at := Hosts(monitor)
+		at := MonHosts(monitor)
 		if !slices.ContainsFunc(at, func(host string) bool { return slices.Contains(hosts, host) }) {
 			entries, hosts = append(entries, monitor), append(hosts, at...)
 		}
@@ -83,14 +83,14 @@ func (k Known) Extend(ctx context.Context, setting string) string {
 }
 
 // Complete returns a setting for a new ceph.conf, with the addresses of the monitors that it lacks.
-func (k Known) Complete(ctx context.Context, setting string) string {
+func (k Monitors) Complete(ctx context.Context, setting string) string {
 	lacks, _ := k.lacks(ctx, setting)
 	return strings.Join(append([]string{setting}, lacks...), ",")
 }
 
 // Problem returns why a program that starts could find no monitor by the setting of conf, although Ceph
 // works, and what to do. It is empty if the loss of one monitor does not matter. It resolves host names.
-func (k Known) Problem(ctx context.Context, setting, conf string) string {
+func (k Monitors) Problem(ctx context.Context, setting, conf string) string {
 	lacks, found := k.lacks(ctx, setting)
 	if len(lacks) == 0 || found > 1 {
 		return ""
@@ -101,7 +101,7 @@ func (k Known) Problem(ctx context.Context, setting, conf string) string {
 	}
 	var all []string
 	for _, monitor := range k.Monitors {
-		all = append(all, Hosts(monitor)[:1]...)
+		all = append(all, MonHosts(monitor)[:1]...)
 	}
 	return fmt.Sprintf("%s names %d of Ceph's %d monitors: %sprograms that start can't use Ceph. "+
 		"keepone knows the others. For the other programs set mon_host = %s there",
@@ -110,10 +110,10 @@ func (k Known) Problem(ctx context.Context, setting, conf string) string {
 
 // lacks returns the addresses of the known monitors at which the setting would not find one, and the
 // number of those that it would find. It resolves host names.
-func (k Known) lacks(ctx context.Context, setting string) (lacks []string, found int) {
-	hosts := resolve(ctx, Hosts(setting))
+func (k Monitors) lacks(ctx context.Context, setting string) (lacks []string, found int) {
+	hosts := resolve(ctx, MonHosts(setting))
 	for _, monitor := range k.Monitors {
-		at := Hosts(monitor)
+		at := MonHosts(monitor)
 		if slices.ContainsFunc(at, func(host string) bool { return slices.Contains(hosts, host) }) {
 			found++
 		} else if len(at) > 0 {
@@ -152,9 +152,9 @@ func isName(host string) bool {
 	return err != nil
 }
 
-// Hosts returns the host of each entry in a list as Ceph writes it, an IP address or a name:
+// MonHosts returns the host of each entry in a list as Ceph writes it, an IP address or a name:
 // [v2:mon-a:3300/0,v1:mon-a:6789/0].
-func Hosts(list string) []string {
+func MonHosts(list string) []string {
 	var hosts []string
 	for _, entry := range strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(", ;\t\r\n[]\"", r) }) {
 		for _, version := range []string{"v1:", "v2:", "any:"} {
@@ -171,9 +171,9 @@ func Hosts(list string) []string {
 	return hosts
 }
 
-// Setting returns the mon_host of a ceph.conf, of all its sections together. Ceph treats spaces, dashes
+// MonHostSetting returns the mon_host of a ceph.conf, of all its sections together. Ceph treats spaces, dashes
 // and underscores in the name of an option alike.
-func Setting(conf string) string {
+func MonHostSetting(conf string) string {
 	var values []string
 	for line := range strings.Lines(conf) {
 		key, value, ok := strings.Cut(line, "=")

@@ -12,22 +12,22 @@ var three = []string{"[v2:10.0.0.1:3300,v1:10.0.0.1:6789]", "[v2:10.0.0.2:3300,v
 
 func TestExtend(t *testing.T) {
 	for name, c := range map[string]struct {
-		known         Known
+		known         Monitors
 		setting, want string
 	}{
-		"one of three": {Known{"10.0.0.1", three}, "10.0.0.1", "10.0.0.1," + three[1] + "," + three[2]},
+		"one of three": {Monitors{"10.0.0.1", three}, "10.0.0.1", "10.0.0.1," + three[1] + "," + three[2]},
 		"another port and protocol of a named one": {
-			Known{"v1:10.0.0.1:7000", three}, "v1:10.0.0.1:7000", "v1:10.0.0.1:7000," + three[1] + "," + three[2],
+			Monitors{"v1:10.0.0.1:7000", three}, "v1:10.0.0.1:7000", "v1:10.0.0.1:7000," + three[1] + "," + three[2],
 		},
-		"all":               {Known{"10.0.0.1 10.0.0.2,10.0.0.3", three}, "10.0.0.1 10.0.0.2,10.0.0.3", "10.0.0.1 10.0.0.2,10.0.0.3"},
-		"all were replaced": {Known{"10.0.0.9", three}, "10.0.0.9", "10.0.0.9," + three[0] + "," + three[1] + "," + three[2]},
+		"all":               {Monitors{"10.0.0.1 10.0.0.2,10.0.0.3", three}, "10.0.0.1 10.0.0.2,10.0.0.3", "10.0.0.1 10.0.0.2,10.0.0.3"},
+		"all were replaced": {Monitors{"10.0.0.9", three}, "10.0.0.9", "10.0.0.9," + three[0] + "," + three[1] + "," + three[2]},
 		"one is there twice": {
-			Known{"10.0.0.1", append([]string{three[1]}, three[1:]...)}, "10.0.0.1", "10.0.0.1," + three[1] + "," + three[2],
+			Monitors{"10.0.0.1", append([]string{three[1]}, three[1:]...)}, "10.0.0.1", "10.0.0.1," + three[1] + "," + three[2],
 		},
-		"another setting": {Known{"10.0.0.1", three}, "10.9.0.1", "10.9.0.1"},
-		"nothing known":   {Known{"10.0.0.1", nil}, "10.0.0.1", "10.0.0.1"},
-		"no setting":      {Known{"", three}, "", ""},
-		"a name":          {Known{"localhost", three}, "localhost", "127.0.0.1," + three[0] + "," + three[1] + "," + three[2]},
+		"another setting": {Monitors{"10.0.0.1", three}, "10.9.0.1", "10.9.0.1"},
+		"nothing known":   {Monitors{"10.0.0.1", nil}, "10.0.0.1", "10.0.0.1"},
+		"no setting":      {Monitors{"", three}, "", ""},
+		"a name":          {Monitors{"localhost", three}, "localhost", "127.0.0.1," + three[0] + "," + three[1] + "," + three[2]},
 	} {
 		got := c.known.Extend(t.Context(), c.setting)
 		if name == "a name" && got == "127.0.0.1,::1,"+three[0]+","+three[1]+","+three[2] {
@@ -43,7 +43,7 @@ func TestExtend(t *testing.T) {
 // ports.
 func TestExtendKeepsPorts(t *testing.T) {
 	const setting = "localhost:6790,10.0.0.3:6790"
-	known := Known{setting, []string{"[v1:127.0.0.1:6790]", "[v1:10.0.0.3:6790]"}}
+	known := Monitors{setting, []string{"[v1:127.0.0.1:6790]", "[v1:10.0.0.3:6790]"}}
 	got := strings.TrimPrefix(known.Extend(t.Context(), setting), "::1,") // this machine may have both
 	if want := strings.Join(known.Monitors, ","); got != want {
 		t.Errorf("%s, want %s", got, want)
@@ -51,7 +51,7 @@ func TestExtendKeepsPorts(t *testing.T) {
 }
 
 func TestLacks(t *testing.T) {
-	known := Known{Monitors: three}
+	known := Monitors{Monitors: three}
 	if lacks, found := known.lacks(t.Context(), "10.0.0.2,10.0.0.9"); found != 1 || !reflect.DeepEqual(lacks, []string{"10.0.0.1", "10.0.0.3"}) {
 		t.Errorf("%v %d", lacks, found)
 	}
@@ -62,24 +62,24 @@ func TestLacks(t *testing.T) {
 
 func TestSetting(t *testing.T) {
 	conf := "[global]\nfsid = x\nmon host = \"10.0.0.1, mon-b\" # two\n\n[client]\nmon-host = [v2:10.0.0.3:3300/0]; one\n[mon]\nmon_hosts = none\n"
-	if got, want := Setting(conf), "10.0.0.1, mon-b,[v2:10.0.0.3:3300/0]"; got != want {
+	if got, want := MonHostSetting(conf), "10.0.0.1, mon-b,[v2:10.0.0.3:3300/0]"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
-	if got, want := Hosts(Setting(conf)+",[v2:[fd00::1]:3300/0]"), []string{"10.0.0.1", "mon-b", "10.0.0.3", "fd00::1"}; !reflect.DeepEqual(got, want) {
+	if got, want := MonHosts(MonHostSetting(conf)+",[v2:[fd00::1]:3300/0]"), []string{"10.0.0.1", "mon-b", "10.0.0.3", "fd00::1"}; !reflect.DeepEqual(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
 
 func TestSave(t *testing.T) {
-	path := filepath.Join(t.TempDir(), File)
-	if got := Load(path); got.Monitors != nil {
+	path := filepath.Join(t.TempDir(), MonitorsFile)
+	if got := LoadMonitors(path); got.Monitors != nil {
 		t.Errorf("without a file: %v", got)
 	}
-	known := Known{"10.0.0.1", three}
+	known := Monitors{"10.0.0.1", three}
 	if err := known.Save(path); err != nil {
 		t.Fatal(err)
 	}
-	if got := Load(path); !reflect.DeepEqual(got, known) {
+	if got := LoadMonitors(path); !reflect.DeepEqual(got, known) {
 		t.Errorf("%v, want %v", got, known)
 	}
 	before, err := os.Stat(path)
@@ -95,19 +95,19 @@ func TestSave(t *testing.T) {
 	if err := os.WriteFile(path, []byte(`{"monitors": [`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := Load(path); got.Monitors != nil {
+	if got := LoadMonitors(path); got.Monitors != nil {
 		t.Errorf("from a damaged file: %v", got)
 	}
 }
 
 // TestFormat1: the file of the first version with one is read completely.
 func TestFormat1(t *testing.T) {
-	path := filepath.Join(t.TempDir(), File)
+	path := filepath.Join(t.TempDir(), MonitorsFile)
 	text := `{"mon_host":"10.0.0.1","monitors":["[v2:10.0.0.1:3300,v1:10.0.0.1:6789]"]}`
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := Load(path), (Known{"10.0.0.1", three[:1]}); !reflect.DeepEqual(got, want) {
+	if got, want := LoadMonitors(path), (Monitors{"10.0.0.1", three[:1]}); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }

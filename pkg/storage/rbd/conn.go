@@ -36,7 +36,7 @@ type Conn struct {
 	// monitors is the file of the monitors that Ceph has reported, known is the content of that file, and
 	// configured is mon_host in Ceph's configuration.
 	monitors, configured string
-	known                cephconf.Known
+	known                cephconf.Monitors
 	// settings are Ceph's settings as this client received them, before its own changes.
 	settings map[string]string
 	// timeout applies to one request on a control connection, and for a new osdmap on any.
@@ -102,7 +102,7 @@ func dial(ceph storage.Ceph, options map[string]string) (*Conn, error) {
 			return nil, fail(fault.CodeCephConfig, "%s does not exist: set it in the node file", file)
 		}
 	}
-	if err := cephconf.Check(ceph.Conf, ceph.Keyring, ceph.User); err != nil {
+	if err := cephconf.CheckFiles(ceph.Conf, ceph.Keyring, ceph.User); err != nil {
 		return nil, fail(fault.CodeCephConfig, "%v", err)
 	}
 	conn, err := rados.NewConnWithUser(ceph.User)
@@ -136,7 +136,7 @@ func dial(ceph storage.Ceph, options map[string]string) (*Conn, error) {
 // whose key may not connect, so the keyring is checked first.
 func notConnected(err error, ceph storage.Ceph) error {
 	if ceph.Keyring != "" && errno(err) != unix.ETIMEDOUT {
-		if cause := cephconf.Explain(ceph.Keyring, ceph.User); cause != nil {
+		if cause := cephconf.ExplainKeyring(ceph.Keyring, ceph.User); cause != nil {
 			return fail(fault.CodeCephConfig, "%v", cause)
 		}
 	}
@@ -155,7 +155,7 @@ func notConnected(err error, ceph storage.Ceph) error {
 // keyTypeHint returns another possible cause of a refusal, or "" if the key has the type that every library knows. The
 // library of Ceph 20 does not fail on an unknown type, but connects without a key.
 func keyTypeHint(ceph storage.Ceph) string {
-	keyType, isNew := cephconf.NewType(ceph.Keyring, ceph.User)
+	keyType, isNew := cephconf.NewKeyType(ceph.Keyring, ceph.User)
 	if !isNew {
 		return ""
 	}

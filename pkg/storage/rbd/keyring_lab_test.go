@@ -14,7 +14,7 @@ import (
 // TestKeyTooNewForLibrary uses the type 3, which no version of Ceph knows. The libraries of Ceph 16 and 18 fail before
 // they connect. That of Ceph 20 connects without a key, and the monitor refuses it.
 func TestKeyTooNewForLibrary(t *testing.T) {
-	future := "Aw" + cephconf.Sample(cephconf.AES256K)[2:]
+	future := "Aw" + cephconf.SampleKey(cephconf.AES256K)[2:]
 	client := cluster.Client("ha")
 	client.Keyring = filepath.Join(t.TempDir(), "keyring")
 	if err := os.WriteFile(client.Keyring, []byte("[client.ha]\n\tkey = "+future+"\n"), 0o600); err != nil {

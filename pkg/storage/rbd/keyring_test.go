@@ -49,7 +49,7 @@ func TestNotConnected(t *testing.T) {
 		"empty":                {"", unix.EACCES, fault.CodeCephConfig, "keyring is empty: "},
 		"cut short":            {strings.Replace(goodKeyring, "Jsg==", "", 1), unix.EIO, fault.CodeCephConfig, "keyring:2: the key of client.ha is damaged"},
 		"few caps":             {goodKeyring, unix.EACCES, fault.CodeNoCap, "mon 'profile rbd'"},
-		"key of the new type":  {"[client.ha]\n\tkey = " + cephconf.Sample(cephconf.AES256K) + "\n", unix.EACCES, fault.CodeNoCap, "the key has the type aes256k"},
+		"key of the new type":  {"[client.ha]\n\tkey = " + cephconf.SampleKey(cephconf.AES256K) + "\n", unix.EACCES, fault.CodeNoCap, "the key has the type aes256k"},
 		"empty, and Ceph away": {"", unix.ETIMEDOUT, fault.CodeCephAway, "Ceph did not respond"},
 	} {
 		t.Run(name, func(t *testing.T) {

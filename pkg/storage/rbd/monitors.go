@@ -19,7 +19,7 @@ func (c *Conn) addMonitors() error {
 	if err != nil || c.monitors == "" {
 		return nil //nolint:nilerr // no such setting: the library finds the monitors in another way
 	}
-	c.configured, c.known = configured, cephconf.Load(c.monitors)
+	c.configured, c.known = configured, cephconf.LoadMonitors(c.monitors)
 	extended := c.known.Extend(context.Background(), configured)
 	if extended == configured {
 		return nil
@@ -43,7 +43,7 @@ func (c *Conn) RememberMonitors() error {
 	if err != nil || len(all) == 0 {
 		return err
 	}
-	return cephconf.Known{Setting: c.configured, Monitors: all}.Save(c.monitors)
+	return cephconf.Monitors{Setting: c.configured, Monitors: all}.Save(c.monitors)
 }
 
 // Monitors returns the addresses of the monitors in quorum, in the format of Ceph's mon_host. A client that starts

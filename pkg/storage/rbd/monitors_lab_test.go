@@ -18,7 +18,7 @@ import (
 func TestLostMonitor(t *testing.T) {
 	const lost = "127.0.0.77:6789"
 	client := cluster.Client("ha")
-	client.Monitors = filepath.Join(t.TempDir(), cephconf.File)
+	client.Monitors = filepath.Join(t.TempDir(), cephconf.MonitorsFile)
 	first, err := Control(client)
 	if err != nil {
 		t.Fatal(err)
@@ -27,9 +27,9 @@ func TestLostMonitor(t *testing.T) {
 	if err := first.RememberMonitors(); err != nil {
 		t.Fatal(err)
 	}
-	known := cephconf.Load(client.Monitors)
+	known := cephconf.LoadMonitors(client.Monitors)
 	text, err := os.ReadFile(client.Conf)
-	if err != nil || len(known.Monitors) != 1 || known.Setting != cephconf.Setting(string(text)) {
+	if err != nil || len(known.Monitors) != 1 || known.Setting != cephconf.MonHostSetting(string(text)) {
 		t.Fatalf("%+v, %v", known, err)
 	}
 	client.Conf = filepath.Join(t.TempDir(), "ceph.conf")

@@ -246,7 +246,7 @@ func TestLUNJobCutsOffAnOlderVersion(t *testing.T) {
 	for i := 0; len(tried) < 128; i++ {
 		old := takeover.NewKey("", fmt.Sprint("kvm", i), 6, false)
 		tried[old] = true
-		target := takeovertest.New(new(core.Epoch))
+		target := takeovertest.NewTarget(new(core.Epoch))
 		register(t, target, "old", old)
 		must(t, borrow(t, target, "new", 3, proceed))
 		if writes(target, "old") || !writes(target, "new") {
@@ -261,7 +261,7 @@ func TestLUNKeyFormat(t *testing.T) {
 	if got := takeover.NewKey("sim/one", "n2", 1, true).String(); got != holder {
 		t.Errorf("a holder has the key %s, want %s", got, holder)
 	}
-	target := takeovertest.New(new(core.Epoch))
+	target := takeovertest.NewTarget(new(core.Epoch))
 	l := nodeAt(target, "a", proceed, 0)
 	l.NodeNumber = 15
 	must(t, l.Borrow(t.Context(), storage.CutOff{Volume: core.VolumeSpec{Owner: "sim/one"}, Epoch: 2}))
@@ -319,7 +319,7 @@ func TestLUNProofIsTestedWithTheKey(t *testing.T) {
 	}
 
 	for _, getsAPTPL := range []bool{true, false} { // a target without keys does not report APTPL as active
-		target := takeovertest.New(new(core.Epoch))
+		target := takeovertest.NewTarget(new(core.Epoch))
 		target.Volatile = true
 		activate := func(context.Context) error {
 			target.Volatile = !getsAPTPL || len(target.Keys()) == 0

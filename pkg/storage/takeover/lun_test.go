@@ -27,7 +27,7 @@ func writes(target *takeovertest.Target, name string) bool {
 // heldByA returns a target that a holds at epoch 5, by its first path.
 func heldByA(t *testing.T) *takeovertest.Target {
 	t.Helper()
-	target := takeovertest.New(new(core.Epoch))
+	target := takeovertest.NewTarget(new(core.Epoch))
 	if err := nodeAt(target, "a", proceed, 0).Take(t.Context(), storage.CutOff{Epoch: 5}, proceed); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func heldByA(t *testing.T) *takeovertest.Target {
 
 func TestLUNIsAStorage(t *testing.T) {
 	takeovertest.RunStorage(t, func(*testing.T) func() takeovertest.Member {
-		target, nodes := takeovertest.New(new(core.Epoch)), 0
+		target, nodes := takeovertest.NewTarget(new(core.Epoch)), 0
 		return func() takeovertest.Member {
 			nodes++
 			name := fmt.Sprint("n", nodes)

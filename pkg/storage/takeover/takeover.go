@@ -1,6 +1,6 @@
 // Package takeover defines the steps by which a volume changes holders: how the old holder is cut off, and what
 // the new one does before its first read. It does no I/O itself. takeover.go contains the steps for an RBD image,
-// and lun.go those for a LUN. The drivers in pkg/base/program implement its interfaces.
+// and lun.go those for a LUN. The packages rbd and lun implement its interfaces.
 // storage/takeover/takeovertest contains the tests that they and their fakes must pass.
 package takeover
 

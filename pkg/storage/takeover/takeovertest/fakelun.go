@@ -1,6 +1,3 @@
-// Package fakelun is a target with the rules of SPC-4 for reservations of the type "write exclusive, registrants only".
-// Tests and the simulator use it. pkg/storage/lun is tested with tgt, and the lab case vm/lun has the kernel's
-// own target.
 package takeovertest
 
 import (
@@ -11,6 +8,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
+
+// This file is a fake target with the rules of SPC-4 for reservations of the type "write exclusive, registrants only".
+// pkg/storage/lun is tested with tgt, and the lab case vm/lun has the kernel's own target.
 
 type nexus struct {
 	node string
@@ -27,8 +27,10 @@ type Target struct {
 	holder   nexus // zero if there is no reservation
 }
 
-// New returns a target without keys.
-func New(epoch *core.Epoch) *Target { return &Target{Epoch: epoch, keys: map[nexus]takeover.Key{}} }
+// NewTarget returns a target without keys.
+func NewTarget(epoch *core.Epoch) *Target {
+	return &Target{Epoch: epoch, keys: map[nexus]takeover.Key{}}
+}
 
 // Forget loses all keys, as a power cut of a target without APTPL does.
 func (t *Target) Forget() { clear(t.keys); t.holder = nexus{} }

@@ -1,4 +1,4 @@
-// Package takeovertest is the table of tests that every volume must pass, the fake one and the real one alike.
+// Package takeovertest contains fake volumes, and the tests that fake and real volumes must pass.
 package takeovertest
 
 import (

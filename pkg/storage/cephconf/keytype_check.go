@@ -8,17 +8,17 @@ import (
 	"slices"
 )
 
-// NewType returns the type of a user's key in a keyring file, and whether some clients lack support for that type.
+// NewKeyType returns the type of a user's key in a keyring file, and whether some clients lack support for that type.
 // isNew is false for AES, and if the file has no key of the user: a cluster may need none, and otherwise no client can
 // connect.
-func NewType(path, user string) (t Type, isNew bool) {
-	t, err := TypeOf(Keys(path)["client."+user])
+func NewKeyType(path, user string) (t KeyType, isNew bool) {
+	t, err := TypeOfKey(Keys(path)["client."+user])
 	return t, err == nil && t != AES
 }
 
 // CheckKeyring is CheckKernel for a user's key in a keyring file.
 func CheckKeyring(path, user string) error {
-	if t, isNew := NewType(path, user); isNew {
+	if t, isNew := NewKeyType(path, user); isNew {
 		return CheckKernel(t)
 	}
 	return nil
@@ -29,7 +29,7 @@ func CheckKeyring(path, user string) error {
 func ExplainLibrary(path string) error {
 	keys := Keys(path)
 	for _, entity := range slices.Sorted(maps.Keys(keys)) {
-		t, err := TypeOf(keys[entity])
+		t, err := TypeOfKey(keys[entity])
 		if err != nil || t == AES {
 			continue
 		}

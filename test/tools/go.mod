@@ -1,4 +1,4 @@
-module github.com/keepone-ha/keepone/tools
+module github.com/keepone-ha/keepone/test/tools
 
 go 1.26.0
 

@@ -29,7 +29,7 @@ func TestNewType(t *testing.T) {
 		"commented out":           {"[client.ha]\nkey = " + oldKey + "\n# key = " + newKey + "\n", false},
 		"no key":                  {"", false},
 	} {
-		if got, isNew := NewType(writeKeyring(t, c.text), "ha"); isNew != c.isNew {
+		if got, isNew := NewKeyType(writeKeyring(t, c.text), "ha"); isNew != c.isNew {
 			t.Errorf("%s: type %s, new: %v", name, got, isNew)
 		}
 	}

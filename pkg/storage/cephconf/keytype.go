@@ -1,5 +1,3 @@
-// Package cephkey reads the type of a Ceph key, and checks whether the kernel's Ceph client supports that type.
-// No error of this package contains a key.
 package cephconf
 
 import (
@@ -10,24 +8,26 @@ import (
 	"strings"
 )
 
-// Type is the cipher for which a key was generated, in Ceph's numbering.
-type Type uint16
+// This file reads the type of a key, and checks whether the kernel's Ceph client supports that type.
+
+// KeyType is the cipher for which a key was generated, in Ceph's numbering.
+type KeyType uint16
 
 // The types that keepone knows.
 const (
-	AES     Type = 1
-	AES256K Type = 2 // the default of new clusters from Ceph 19.2.6 and 20.2.4 on
+	AES     KeyType = 1
+	AES256K KeyType = 2 // the default of new clusters from Ceph 19.2.6 and 20.2.4 on
 )
 
 // headerSize is the size of what precedes the secret in an encoded key: the type (2 bytes), the time of its
 // creation (8) and the length of the secret (2), all little-endian.
 const headerSize = 12
 
-// ErrDamaged is returned for a string that is not a key in Ceph's encoding.
-var ErrDamaged = errors.New("the key is damaged or incomplete")
+// ErrDamagedKey is returned for a string that is not a key in Ceph's encoding.
+var ErrDamagedKey = errors.New("the key is damaged or incomplete")
 
 // String returns the name that Ceph's option --key-type takes, or the number of an unknown type.
-func (t Type) String() string {
+func (t KeyType) String() string {
 	switch t {
 	case AES:
 		return "aes"
@@ -38,10 +38,10 @@ func (t Type) String() string {
 }
 
 // Known reports whether keepone knows the type.
-func (t Type) Known() bool { return t.secretSize() > 0 }
+func (t KeyType) Known() bool { return t.secretSize() > 0 }
 
 // secretSize returns the length of the secrets that Ceph generates, or 0 for an unknown type.
-func (t Type) secretSize() int {
+func (t KeyType) secretSize() int {
 	switch t {
 	case AES:
 		return 16
@@ -51,38 +51,38 @@ func (t Type) secretSize() int {
 	return 0
 }
 
-// TypeOf returns the type of a key in base64, as `ceph auth get-key` prints it. The type may be unknown.
-func TypeOf(key string) (Type, error) {
+// TypeOfKey returns the type of a key in base64, as `ceph auth get-key` prints it. The type may be unknown.
+func TypeOfKey(key string) (KeyType, error) {
 	data, err := base64.StdEncoding.DecodeString(strings.TrimSpace(key))
 	if err != nil || len(data) <= headerSize {
-		return 0, ErrDamaged
+		return 0, ErrDamagedKey
 	}
-	t := Type(binary.LittleEndian.Uint16(data))
+	t := KeyType(binary.LittleEndian.Uint16(data))
 	size := int(binary.LittleEndian.Uint16(data[headerSize-2:]))
 	if size != len(data)-headerSize || size < t.secretSize() {
-		return 0, ErrDamaged
+		return 0, ErrDamagedKey
 	}
 	return t, nil
 }
 
 // TypeInKeyring returns the type of a user's key in a keyring file. user is without "client.".
-func TypeInKeyring(path, user string) (Type, error) {
+func TypeInKeyring(path, user string) (KeyType, error) {
 	key, err := Key(path, user)
 	if err != nil {
 		return 0, err
 	}
-	t, err := TypeOf(key)
+	t, err := TypeOfKey(key)
 	if err != nil {
 		return 0, fmt.Errorf("read the key of client.%s in %s: %w", user, path, err)
 	}
 	return t, nil
 }
 
-// Sample returns a key of a known type in base64. Its secret consists of zeros, so it may appear in logs. It is
+// SampleKey returns a key of a known type in base64. Its secret consists of zeros, so it may appear in logs. It is
 // for testing whether a client supports the type.
-func Sample(t Type) string { return base64.StdEncoding.EncodeToString(sample(t)) }
+func SampleKey(t KeyType) string { return base64.StdEncoding.EncodeToString(sample(t)) }
 
-func sample(t Type) []byte {
+func sample(t KeyType) []byte {
 	data := make([]byte, headerSize+t.secretSize())
 	binary.LittleEndian.PutUint16(data, uint16(t))
 	binary.LittleEndian.PutUint16(data[headerSize-2:], uint16(t.secretSize())) //nolint:gosec // at most 32

@@ -18,21 +18,21 @@ const (
 func TestTypeOf(t *testing.T) {
 	for name, c := range map[string]struct {
 		key  string
-		want Type
+		want KeyType
 		err  error
 	}{
 		"aes":                        {oldKey, AES, nil},
 		"aes256k":                    {newKey, AES256K, nil},
 		"with a newline":             {newKey + "\r\n", AES256K, nil},
 		"a future type":              {"Aw" + newKey[2:], 3, nil},
-		"sample of aes":              {Sample(AES), AES, nil},
-		"sample of aes256k":          {Sample(AES256K), AES256K, nil},
-		"empty":                      {"", 0, ErrDamaged},
-		"cut short":                  {newKey[:40], 0, ErrDamaged},
-		"not base64":                 {"<" + oldKey + ">", 0, ErrDamaged},
-		"secret too short for a new": {"Ag" + oldKey[2:], 0, ErrDamaged},
+		"sample of aes":              {SampleKey(AES), AES, nil},
+		"sample of aes256k":          {SampleKey(AES256K), AES256K, nil},
+		"empty":                      {"", 0, ErrDamagedKey},
+		"cut short":                  {newKey[:40], 0, ErrDamagedKey},
+		"not base64":                 {"<" + oldKey + ">", 0, ErrDamagedKey},
+		"secret too short for a new": {"Ag" + oldKey[2:], 0, ErrDamagedKey},
 	} {
-		if got, err := TypeOf(c.key); got != c.want || !errors.Is(err, c.err) {
+		if got, err := TypeOfKey(c.key); got != c.want || !errors.Is(err, c.err) {
 			t.Errorf("%s: type %s, error %v", name, got, err)
 		}
 	}
@@ -44,7 +44,7 @@ func TestTypeInKeyring(t *testing.T) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for user, want := range map[string]Type{"admin": AES, "ha": AES256K} {
+	for user, want := range map[string]KeyType{"admin": AES, "ha": AES256K} {
 		if got, err := TypeInKeyring(path, user); got != want || err != nil {
 			t.Errorf("%s: type %s, error %v", user, got, err)
 		}
@@ -57,7 +57,7 @@ func TestTypeInKeyring(t *testing.T) {
 func TestCheckKernel(t *testing.T) {
 	const supported, unsupported, noClient, open = "supported", "unsupported", "no client", "open"
 	for name, c := range map[string]struct {
-		t      Type
+		t      KeyType
 		kernel error
 		want   string
 	}{
@@ -70,7 +70,7 @@ func TestCheckKernel(t *testing.T) {
 		"quota of keys":                 {AES256K, unix.EDQUOT, open},
 	} {
 		err := checkKernel(c.t, func(payload []byte) error {
-			if len(payload) != headerSize+c.t.secretSize() || Type(payload[0]) != c.t {
+			if len(payload) != headerSize+c.t.secretSize() || KeyType(payload[0]) != c.t {
 				t.Errorf("%s: the kernel got %x", name, payload)
 			}
 			return c.kernel

@@ -2,11 +2,11 @@
 # Prints those of the given packages whose tests write their expected output with GOLDEN=write.
 # A test reads the variable itself, or imports a package that does.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 module=$(go list -m)
 
 packages_of() { xargs -r dirname | sed "s|^|$module/|" | sort -u; }
-readers=$(grep -rlF --include='*.go' '"GOLDEN"' cmd fencing internal packaging pkg resource-agents test)
+readers=$(grep -rlF --include='*.go' '"GOLDEN"' cmd fencing packaging pkg resource-agents test)
 tests=$(sed -n '/_test\.go$/p' <<<"$readers" | packages_of)
 helpers=$(sed '/_test\.go$/d' <<<"$readers" | packages_of)
 
