@@ -4,7 +4,7 @@ package features
 
 import (
 	"github.com/keepone-ha/keepone/pkg/availability"
-	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
+	"github.com/keepone-ha/keepone/pkg/install/cephrotate"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
@@ -22,5 +22,5 @@ var Views = []status.Feature{
 	notify.Status,
 	availability.Status,
 	plan.Status,
-	cephsetup.Status,
+	cephrotate.Status,
 }

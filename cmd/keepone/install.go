@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/install"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
+	"github.com/keepone-ha/keepone/pkg/install/cephrotate"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 	"github.com/keepone-ha/keepone/pkg/install/leave"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -170,7 +171,7 @@ func cephCommand(c *console.Console) *cobra.Command {
 }
 
 func cephRotateKeyCommand(c *console.Console) *cobra.Command {
-	var o cephsetup.RotateOptions
+	var o cephrotate.Options
 	cmd := &cobra.Command{
 		Use:   "rotate-key",
 		Short: "Replace keepone's Ceph key on all nodes",
@@ -181,7 +182,7 @@ func cephRotateKeyCommand(c *console.Console) *cobra.Command {
 			"The command uses Ceph's admin key on this node only. Without that key it prints the commands to run on another machine.",
 		Example: "keepone ceph rotate-key\nkeepone ceph rotate-key --key-type aes256k\nkeepone ceph rotate-key --cancel",
 	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cephsetup.RotateKey(cmd.Context(), c, o) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cephrotate.Run(cmd.Context(), c, o) }
 	flags := cmd.Flags()
 	flags.StringVar(&o.KeyType, "key-type", "", "`name` of the new key's type: aes or aes256k (default: the type that Ceph prefers)")
 	flags.StringVar(&o.AdminKeyring, "admin-keyring", "", "`file` with the key of client.admin (default: ceph.client.admin.keyring or ceph.keyring beside ceph.conf)")

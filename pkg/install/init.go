@@ -147,8 +147,8 @@ func checkTargets(ctx context.Context, c *console.Console, path string, spec cor
 		if strings.HasPrefix(target.URL, config.SealedPrefix) {
 			continue
 		}
-		err := notify.InstalledNotifier().Check(ctx, target.Name, target.URL)
-		if errors.Is(err, notify.ErrNoNotifier) {
+		err := notify.InstalledProgram().Check(ctx, target.Name, target.URL)
+		if errors.Is(err, notify.ErrNoProgram) {
 			c.Notice("The URLs of [[notify]] are not checked, because keepone-notify is not installed here. `keepone config apply` checks them on a node.")
 			return nil
 		}

@@ -22,36 +22,36 @@ const (
 	timeout = 30 * time.Second
 )
 
-// ErrNoNotifier is returned if keepone-notify is not installed.
-var ErrNoNotifier = errors.New("reinstall the keepone package on this node")
+// ErrNoProgram is returned if keepone-notify is not installed.
+var ErrNoProgram = errors.New("reinstall the keepone package on this node")
 
-// Notifier is the path of keepone-notify.
-type Notifier string
+// Program is the path of keepone-notify.
+type Program string
 
-// InstalledNotifier returns the keepone-notify that is installed beside the running program.
-func InstalledNotifier() Notifier {
+// InstalledProgram returns the keepone-notify that is installed beside the running program.
+func InstalledProgram() Program {
 	own, err := os.Executable()
 	if err != nil {
-		return Notifier("/usr/sbin/" + name)
+		return Program("/usr/sbin/" + name)
 	}
-	return NotifierIn(filepath.Dir(own))
+	return ProgramIn(filepath.Dir(own))
 }
 
-// NotifierIn returns the keepone-notify in a directory.
-func NotifierIn(dir string) Notifier { return Notifier(filepath.Join(dir, name)) }
+// ProgramIn returns the keepone-notify in a directory.
+func ProgramIn(dir string) Program { return Program(filepath.Join(dir, name)) }
 
 // Send returns once the target has accepted the message.
-func (p Notifier) Send(ctx context.Context, target string, order Order) error {
+func (p Program) Send(ctx context.Context, target string, order Order) error {
 	return p.run(ctx, "send", target, order)
 }
 
 // Check returns an error if the URL can't be that of a target. It makes no connection.
-func (p Notifier) Check(ctx context.Context, target, url string) error {
+func (p Program) Check(ctx context.Context, target, url string) error {
 	return p.run(ctx, "check", target, Order{URL: url})
 }
 
 // run starts keepone-notify. No error contains its output, which may contain secrets after a crash.
-func (p Notifier) run(ctx context.Context, verb, target string, order Order) error {
+func (p Program) run(ctx context.Context, verb, target string, order Order) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	text, err := json.Marshal(order)
@@ -63,7 +63,7 @@ func (p Notifier) run(ctx context.Context, verb, target string, order Order) err
 	var failed *program.Error
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%s is missing: %w", p, ErrNoNotifier)
+		return fmt.Errorf("%s is missing: %w", p, ErrNoProgram)
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("no response within %s", timeout)
 	case errors.As(err, &failed) && failed.Code >= 0:

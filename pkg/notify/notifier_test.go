@@ -11,7 +11,7 @@ import (
 // TestSend: keepone-notify gets its order through standard input only, and no error has its output,
 // which may have secrets after a crash.
 func TestSend(t *testing.T) {
-	program := NotifierIn(t.TempDir())
+	program := ProgramIn(t.TempDir())
 	order := Order{URL: "ntfy://:secret@example.org/alarms", Title: "one", Severity: core.SeverityWarning, Event: 7}
 	for _, c := range []struct{ name, script, want string }{
 		{"missing", "", "is missing: reinstall the keepone package"},

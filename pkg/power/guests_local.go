@@ -19,9 +19,6 @@ const lastGuestsTimeout = 40 * time.Second
 // stopOwnGuests shuts down the VMs that still run on this node, and returns those that may have received a request. It
 // needs neither a leader nor a front-end. Normally there is no such VM.
 func (s *Controller) stopOwnGuests(ctx context.Context) []int {
-	if s.Hypervisor == nil {
-		return nil
-	}
 	ctx, cancel := clock.WithTimeout(ctx, lastGuestsTimeout)
 	defer cancel()
 	results := libvirt.Results{}

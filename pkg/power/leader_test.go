@@ -42,8 +42,7 @@ func newLeader(t *testing.T) *leader {
 	d := l.Daemon("a")
 	d.Cluster = l
 	d.Go = func(f func(context.Context)) { f(t.Context()) }
-	l.controller = &Controller{
-		Daemon: d,
+	l.controller = NewController(d, Parts{
 		PowerOn: func(_ context.Context, node core.NodeName, _ []core.NodeSpec) error {
 			l.Note("on %s", node)
 			if l.Fails["on"] {
@@ -55,7 +54,7 @@ func newLeader(t *testing.T) *leader {
 			l.Note("cycle %s", node)
 			return true, nil
 		},
-	}
+	})
 	return l
 }
 

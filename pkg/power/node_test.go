@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -128,8 +129,11 @@ func (s *site) start(boot core.BootID) {
 	var running sync.WaitGroup
 	server := &requests.Server{Node: "a", Cluster: s, Log: slog.New(slog.DiscardHandler)}
 	server.Go = func(f func(context.Context)) { running.Go(func() { f(ctx) }) }
-	s.controller = &Controller{
-		Daemon: &step.Daemon{Server: server, Boot: boot, Leads: func() bool { return false }, View: s.view}, Machine: s, UPSes: s,
+	shared := &step.Daemon{Server: server, Boot: boot, Leads: func() bool { return false }, View: s.view}
+	s.controller = NewController(shared, Parts{
+		Machine: s, UPSes: s, IsRejectedBy: s.isRejectedBy,
+		RunsCommand: func() bool { return time.Now().Before(s.commandEnd) },
+		Hypervisor:  func(context.Context, ...string) ([]byte, error) { return nil, exec.ErrNotFound },
 		PowerOn: func(_ context.Context, node core.NodeName, _ []core.NodeSpec) error {
 			s.note("on " + string(node))
 			if slices.Contains(s.deadBMCs, node) {
@@ -144,9 +148,7 @@ func (s *site) start(boot core.BootID) {
 			}
 			return true, nil
 		},
-	}
-	s.controller.IsRejectedBy = s.isRejectedBy
-	s.controller.RunsCommand = func() bool { return time.Now().Before(s.commandEnd) }
+	})
 	if s.guests != nil {
 		s.controller.Hypervisor = s.guests.run
 	}

@@ -46,23 +46,33 @@ type UPSes interface {
 	CutAndReturn(context.Context, core.UPSSpec) error
 }
 
-// Controller executes the power plan in one daemon.
-type Controller struct {
-	*step.Daemon
+// Parts is what the power plan needs of this node and of the others. All are required.
+type Parts struct {
 	Machine Machine
 	UPSes   UPSes
-	// Hypervisor runs virsh on this node. It may be nil.
+	// Hypervisor runs virsh on this node.
 	Hypervisor libvirt.Exec
 	// PowerOn powers a node on. known lists the nodes if State may not contain them.
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
-	// PowerOnAfterShutdown may also cycle the node's outlets. It may be nil.
+	// PowerOnAfterShutdown may also cycle the node's outlets.
 	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
-	// IsRejectedBy reports whether another node runs, and does not accept this one as a member. It may be nil.
+	// IsRejectedBy reports whether another node runs, and does not accept this one as a member.
 	IsRejectedBy func(context.Context, core.NodeName) bool
 	// Pacemaker is called only while Pacemaker manages the cluster.
 	Pacemaker func() plugin.ManagerReading
-	// RunsCommand reports whether the command of a roll runs on this node. It may be nil.
+	// RunsCommand reports whether the command of a roll runs on this node.
 	RunsCommand func() bool
+}
+
+// NewController returns the power plan of one daemon.
+func NewController(daemon *step.Daemon, parts Parts) *Controller {
+	return &Controller{Daemon: daemon, Parts: parts}
+}
+
+// Controller executes the power plan in one daemon.
+type Controller struct {
+	*step.Daemon
+	Parts
 
 	mu       sync.Mutex
 	record   bootRecord

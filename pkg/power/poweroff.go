@@ -140,7 +140,7 @@ func (n *node) awaitOwnGuests(ctx context.Context, state *core.State) {
 func (n *node) finishOwnWork(ctx context.Context, state *core.State) {
 	began := clock.Now(ctx)
 	n.rememberGuests(state, n.stopOwnGuests(ctx))
-	if n.RunsCommand == nil || !n.RunsCommand() {
+	if !n.RunsCommand() {
 		return
 	}
 	n.Log.Info("waiting for the command of the roll before this node powers off")

@@ -88,7 +88,7 @@ func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.Bo
 	last := s.powerOnOf(node)
 	isRetryDue := last.cycleFailed && clock.Since(ctx, last.cycledAt) >= cycleRetry
 	isDone := last.isCycled && last.cycledFor == boot && !isRetryDue
-	if s.PowerOnAfterShutdown == nil || isDone {
+	if isDone {
 		s.switchOn(ctx, node, known)
 		return
 	}

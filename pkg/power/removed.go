@@ -15,9 +15,6 @@ const rejectionTimeout = 2 * time.Second
 // again, and its boot record lists nodes that an operator may have powered off since. A node that accepts this one is no
 // obstacle, because both together may still lack a quorum (I9).
 func (n *node) isRemoved(ctx context.Context, record bootRecord) bool {
-	if n.IsRejectedBy == nil {
-		return false
-	}
 	ctx, cancel := clock.WithTimeout(ctx, rejectionTimeout)
 	defer cancel()
 	others := record.others(n.Node)

@@ -41,6 +41,11 @@ type Controller struct {
 	need needWatch // only the leader's loop uses it
 }
 
+// NewController returns the rolls of one daemon.
+func NewController(daemon *step.Daemon, machine Machine) *Controller {
+	return &Controller{Daemon: daemon, Machine: machine}
+}
+
 // Handle registers the requests.
 func (c *Controller) Handle() {
 	requests.Handle(c.Server, plan.MethodRoll, rpc.AccessChange, c.startRoll)

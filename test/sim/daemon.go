@@ -59,7 +59,7 @@ type daemon struct {
 	newer         chan struct{} // closed when there is a newer State; nil: nothing waits for it
 	helpers       program       // its helper processes also run while it hangs, and end with it
 	requests      *requests.Server
-	frontEnd      *opennebuladaemon.Server
+	frontEnd      opennebuladaemon.Jobs
 	commands      map[core.ServiceName]bool // of operators that run in containers here
 	current       chan struct{}             // closed once the daemon has caught up
 	duties                                  // for Pacemaker
@@ -87,7 +87,7 @@ func (n *node) startDaemon() {
 		d.serve()
 	}
 	if n.w.shape.Plans {
-		d.startSteward()
+		d.startPlans()
 	}
 	if n.w.shape.LUN {
 		d.run(d.tendPaths)
@@ -105,10 +105,10 @@ func (n *node) startDaemon() {
 		_ = d.agent.Run(p.ctx(p.within(0)))
 	})
 	if n.w.cloud != nil {
-		n.spawn(d, func(p *process) { d.frontEnd.KeepStorageFences(p.ctx(p.within(0))) })
+		n.spawn(d, func(p *process) { d.frontEnd.Fencer.KeepStorageFences(p.ctx(p.within(0))) })
 		n.spawn(d, func(p *process) {
 			p.await(forever, func() bool { return d.ready })
-			d.frontEnd.KeepRestarting(p.ctx(p.within(0)))
+			d.frontEnd.Power.KeepRestarting(p.ctx(p.within(0)))
 		})
 		n.spawn(d, func(p *process) {
 			p.await(forever, func() bool { return d.ready })

@@ -13,13 +13,17 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostfence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 )
 
@@ -247,8 +251,8 @@ func (c *cloud) heartbeat(h *node) {
 	}
 }
 
-// guests returns what a daemon needs to restart VMs.
-func (d *daemon) guests() opennebuladaemon.Guests {
+// newFrontEndJobs connects the real jobs for OpenNebula with the simulated cloud.
+func (d *daemon) newFrontEndJobs(server *requests.Server) opennebuladaemon.Jobs {
 	c := d.n.w.cloud
 	cloud := func(core.ServiceName) (restart.Cloud, error) {
 		if c == nil { // a front-end without VMs
@@ -256,17 +260,20 @@ func (d *daemon) guests() opennebuladaemon.Guests {
 		}
 		return onedOf{c, d}, nil
 	}
-	return opennebuladaemon.Guests{
-		Cloud:        cloud,
-		ListDomains:  func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
-		ListCrashes:  d.listCrashes,
-		Hypervisor:   d.n.hypervisor,
-		Locks:        guestLocks{c, d},
-		Fences:       d.storageFences(),
-		AskCeph:      d.askCeph,
-		LockedImages: fenceCeph{c, d.n}.lockedImages,
-		OwnView:      func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
+	a := &access.Daemon{
+		Server: server, FrontEnds: d.frontEnds(), Cloud: cloud, IsPlanActive: plan.IsActive, IsOff: d.devices.power.IsOff,
+		OwnView:     func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
+		ListVMs:     d.listVMs,
+		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
+		ListCrashes: d.listCrashes,
 	}
+	return opennebuladaemon.NewJobs(a, opennebuladaemon.Parts{
+		Locks:       guestLocks{c, d},
+		Fences:      d.storageFences(),
+		Ceph:        hostfence.Ceph{Ask: d.askCeph, LockedImages: fenceCeph{c, d.n}.lockedImages},
+		Hypervisor:  d.n.hypervisor,
+		ListForeign: func(context.Context) ([]string, error) { return nil, nil },
+	})
 }
 
 func (d *daemon) listCrashes(context.Context) ([]libvirt.Crash, error) {
@@ -410,7 +417,7 @@ func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int,
 	return 0, output
 }
 
-// guestLocks implements daemon.Locks.
+// guestLocks implements restart.Locks.
 type guestLocks struct {
 	c *cloud
 	d *daemon

@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
+	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 )
 
 // KVM hosts that do not run keepone have a BMC, and nothing else that keepone can reach. Service one is
@@ -62,7 +62,7 @@ func askHostFence(w *World, n *node, a Act) func() {
 	life, lost := n.life, n.isLost()
 	n.inError = true
 	d.run(func(p *process) {
-		answer, err := d.frontEnd.FenceHost(p.ctx(p.within(0)), service(0), string(n.name), func(string) {})
+		answer, err := d.frontEnd.Fencer.FenceHost(p.ctx(p.within(0)), service(0), string(n.name), func(string) {})
 		if w.say("fence of %s for the front-end: %+v %v", n.name, answer, err); err != nil {
 			w.note(eventRefused, "%v", err)
 		}
@@ -89,8 +89,8 @@ func (c *checks) spares(n *node) {
 }
 
 // frontEnds reaches the OpenNebula that runs on a node.
-func (d *daemon) frontEnds() opennebuladaemon.FrontEnds {
-	return opennebuladaemon.FrontEnds{
+func (d *daemon) frontEnds() access.FrontEnds {
+	return access.FrontEnds{
 		Client: func(core.ServiceSpec, core.ProbeSpec) (*oned.Client, error) {
 			return oned.New(oned.Options{Host: serviceAddr(0), User: "oneadmin", Password: "x", Dial: d.dialOned}), nil
 		},

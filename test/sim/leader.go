@@ -30,7 +30,7 @@ func (d *daemon) newLeader() *leader.Leader {
 }
 
 func (d *daemon) impact(ctx context.Context, state core.State, node core.NodeName) core.Impact {
-	return d.frontEnd.ImpactOf(ctx, state, node)
+	return d.frontEnd.Fencer.ImpactOf(ctx, state, node)
 }
 
 // leaseEnds returns what the nodes that run would report. Only a test that reads the history needs it.

@@ -16,7 +16,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -33,10 +32,8 @@ func (d *daemon) newRequests() *requests.Server {
 		Go:    func(f func(context.Context)) { d.run(func(p *process) { f(p.ctx(p.within(0))) }) },
 		Call:  d.callMember,
 	}
-	d.frontEnd = &opennebuladaemon.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.devices.power.IsOff, ListVMs: d.listVMs, Guests: d.guests()}
-	d.frontEnd.HasPlan = plan.IsActive
-	d.frontEnd.Handle()
-	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, OnBattery: plan.UPSesOnBattery, Jobs: volume.Jobs{
+	d.frontEnd = d.newFrontEndJobs(s)
+	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd.Setup, OnBattery: plan.UPSesOnBattery, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
 		WriteBack: d.writeBack,
 	}}

@@ -16,7 +16,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/plan"
-	powerdaemon "github.com/keepone-ha/keepone/pkg/power/daemon"
+	"github.com/keepone-ha/keepone/pkg/plan/step"
+	"github.com/keepone-ha/keepone/pkg/power"
+	"github.com/keepone-ha/keepone/pkg/roll"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	realceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -106,18 +108,25 @@ func powerSpec(nodes []core.NodeSpec, shape Shape) *core.PowerSpec {
 	return p
 }
 
-// startSteward runs the real loops of rolls and orderly stops.
-func (d *daemon) startSteward() {
+// startPlans runs the real loops of rolls and orderly stops.
+func (d *daemon) startPlans() {
 	n := d.n
-	s := &powerdaemon.Steward{
-		Server: d.requests, Boot: n.life, Leads: func() bool { return d.leads && d.barrier }, AskCeph: d.askCeph, Machine: machine{n}, UPSes: machine{n},
-		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
-		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown, Hypervisor: n.hypervisor,
+	shared := &step.Daemon{
+		Server: d.requests, Boot: n.life, Leads: func() bool { return d.leads && d.barrier }, AskCeph: d.askCeph,
+		View: func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
 	}
-	s.Pacemaker = func() plugin.ManagerReading { return d.monitor }
-	s.Handle()
-	n.spawn(d, func(p *process) { s.Wake(p.ctx(p.within(0))) })
-	for _, loop := range s.Loops() {
+	rolls := roll.NewController(shared, machine{n})
+	outages := power.NewController(shared, power.Parts{
+		Machine: machine{n}, UPSes: machine{n}, Hypervisor: n.hypervisor,
+		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown,
+		IsRejectedBy: func(context.Context, core.NodeName) bool { return false },
+		Pacemaker:    func() plugin.ManagerReading { return d.monitor },
+		RunsCommand:  func() bool { return false },
+	})
+	rolls.Handle()
+	outages.Handle()
+	n.spawn(d, func(p *process) { outages.Wake(p.ctx(p.within(0))) })
+	for _, loop := range slices.Concat(rolls.Loops(), outages.Loops()) {
 		n.spawn(d, func(p *process) {
 			p.await(forever, func() bool { return d.ready })
 			loop(p.ctx(p.within(0)))
@@ -125,7 +134,7 @@ func (d *daemon) startSteward() {
 	}
 }
 
-// askCeph answers a steward. If Ceph runs on the nodes, each one has an OSD with its number.
+// askCeph responds to the steps of a plan. If Ceph runs on the nodes, each one has an OSD with its number.
 func (d *daemon) askCeph(ctx context.Context, r helper.Request) (helper.Response, error) {
 	w := d.n.w
 	if err := w.ceph.askMonitors(processOf(ctx), spanOf(ctx), r.NoOut != nil); err != nil {

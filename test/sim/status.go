@@ -36,7 +36,7 @@ func (w *World) snapshot() api.Snapshot {
 	for _, n := range w.nodes {
 		if n.daemon != nil {
 			own := api.Own{Ceph: outlook}
-			opennebula.OwnRepairs.Set(&own.Extra, n.daemon.frontEnd.RepairsLeft())
+			opennebula.OwnRepairs.Set(&own.Extra, n.daemon.frontEnd.Repairs.RepairsLeft())
 			facts.Own[n.name] = own
 		}
 	}

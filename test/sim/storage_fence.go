@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	opennebuladaemon "github.com/keepone-ha/keepone/pkg/opennebula/daemon"
+	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 )
 
 // The product's own code cuts a silent host off from Ceph, and releases it.
@@ -29,15 +29,15 @@ type hostFence struct {
 }
 
 // storageFences returns what a daemon needs for storage fences.
-func (d *daemon) storageFences() opennebuladaemon.StorageFences {
+func (d *daemon) storageFences() access.StorageFences {
 	c := d.n.w.cloud
 	if c == nil {
-		return opennebuladaemon.StorageFences{}
+		return access.StorageFences{}
 	}
-	return opennebuladaemon.StorageFences{
+	return access.StorageFences{
 		Ceph:  fenceCeph{c, d.n},
 		Local: fencedHost{c: c, h: c.hosts[d.n.id]},
-		Remote: func(_ core.ServiceName, name string) opennebuladaemon.FencedHost {
+		Remote: func(_ core.ServiceName, name string) access.FencedHost {
 			return fencedHost{c: c, h: c.hosts[c.w.names[core.NodeName(name)].id], from: d.n}
 		},
 	}

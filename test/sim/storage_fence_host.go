@@ -20,7 +20,7 @@ const (
 	longestRetransmit = 8 * time.Second
 )
 
-// fencedHost implements daemon.FencedHost.
+// fencedHost implements access.FencedHost.
 type fencedHost struct {
 	c    *cloud
 	h    *cloudHost

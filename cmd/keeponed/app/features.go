@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
+	"github.com/keepone-ha/keepone/pkg/install/cephrotate"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/probe"
@@ -33,7 +33,7 @@ var registered = []func(*plugin.Daemon){
 	web.Register,
 	availability.Register,
 	powerdaemon.Register,
-	cephsetup.Register,
+	cephrotate.Register,
 	support.Register,
 }
 

@@ -19,7 +19,7 @@ import (
 // Register adds this feature to a daemon.
 func Register(d *plugin.Daemon) {
 	t := targets{
-		Program: notify.NotifierIn(d.Programs), unseal: d.Keys.Unseal,
+		Program: notify.ProgramIn(d.Programs), unseal: d.Keys.Unseal,
 		test: func() notify.Message {
 			return notify.Test(d.Requests.Cluster.State().Spec.Cluster, d.File.Name, time.Now())
 		},
@@ -52,7 +52,7 @@ func (m member) Propose(ctx context.Context, command core.Command) (core.Outcome
 
 // targets starts keepone-notify for each message. It implements tester.
 type targets struct {
-	notify.Notifier
+	notify.Program
 	unseal func(string) (string, error)
 	test   func() notify.Message
 	sent   func(target string) // called after a test message

@@ -5,28 +5,30 @@ package access
 import (
 	"context"
 	"io"
-	"net/netip"
 
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
 )
 
-// Daemon is the keeponed of one node, as the jobs for OpenNebula need it.
+// Daemon is what all jobs for OpenNebula need of the keeponed of one node. What only some need is passed to their constructors.
 type Daemon struct {
 	*requests.Server
-	// HasPlan reports whether a roll or a power plan is under way. It may be nil.
-	HasPlan   func(*core.State) bool
 	FrontEnds FrontEnds
+	Cloud     func(core.ServiceName) (restart.Cloud, error)
+	OwnView   func(core.State) core.View
+	// IsPlanActive reports whether a roll or a power plan is under way.
+	IsPlanActive func(*core.State) bool
 	// IsOff reads the BMC of a node or host, and returns whether it reports off.
 	IsOff func(context.Context, core.NodeName) (bool, error)
-	// ListVMs returns the VMs of OpenNebula that the hypervisor of this node runs.
-	ListVMs func(context.Context) ([]libvirt.VM, error)
-	Guests
+
+	// These query the hypervisor of this node, for the VMs of OpenNebula.
+	ListVMs     func(context.Context) ([]libvirt.VM, error)
+	ListDomains func(context.Context) (libvirt.Domains, error)
+	ListCrashes func(context.Context) ([]libvirt.Crash, error)
 
 	logins loginBatcher
 }
@@ -36,13 +38,6 @@ func (d *Daemon) Handle() {
 	requests.HandleWork(d.Server, WorkListVMs, d.listVMsHere)
 	requests.HandleWork(d.Server, workDomains, d.domainsHere)
 	requests.HandleWork(d.Server, workCrashes, d.crashesHere)
-}
-
-// Locks reaches the pools of OpenNebula's datastores.
-type Locks interface {
-	restart.Locks
-	// Check returns an error if keepone's user may not read one of the pools.
-	Check(ctx context.Context, pools []string) error
 }
 
 // FrontEnds reaches the OpenNebula front-ends that this node runs.
@@ -55,27 +50,6 @@ type FrontEnds struct {
 	StreamLowPriority func(ctx context.Context, service core.ServiceName, argv []string, in io.Reader, out io.Writer) error
 	// Program returns the keepone-host of this node, which runs in the container.
 	Program func() ([]byte, error)
-}
-
-// Guests is what the restart of virtual machines needs beside that.
-type Guests struct {
-	Cloud       func(core.ServiceName) (restart.Cloud, error)
-	ListDomains func(context.Context) (libvirt.Domains, error) // of this node
-	Hypervisor  libvirt.Exec                                   // runs virsh on this node, for a shutdown of VMs
-	// ListCrashes returns the crashes of VMs on this node. Nil: there are none.
-	ListCrashes func(context.Context) ([]libvirt.Crash, error)
-	Locks       Locks
-	OwnView     func(core.State) core.View
-	// HostKey and HeartbeatPort are for the guards of hosts.
-	HostKey       func(core.NodeName) ([]byte, error)
-	HeartbeatPort uint16
-	// ListForeign returns the domains of this node that OpenNebula has not created. Nil: there are none.
-	ListForeign func(context.Context) ([]string, error)
-	Fences      StorageFences
-	// AskCeph queries Ceph about its daemons, and LockedImages returns the disks in some pools whose lock belongs to one of the
-	// addresses. Both are nil without Ceph.
-	AskCeph      func(context.Context, helper.Request) (helper.Response, error)
-	LockedImages func(ctx context.Context, pools []string, at []netip.Addr) ([]string, error)
 }
 
 // FencedHost is a KVM host as a storage fence checks and releases it.
@@ -92,6 +66,3 @@ type StorageFences struct {
 	Local  FencedHost
 	Remote func(service core.ServiceName, host string) FencedHost
 }
-
-// IsPlanActive reports whether a roll or a power plan is under way.
-func (d *Daemon) IsPlanActive(state *core.State) bool { return d.HasPlan != nil && d.HasPlan(state) }

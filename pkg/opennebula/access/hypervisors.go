@@ -38,9 +38,6 @@ func (d *Daemon) Crashes(ctx context.Context, service core.ServiceName, node cor
 }
 
 func (d *Daemon) crashesHere(ctx context.Context, _ string, _ struct{}, _ func(string)) ([]libvirt.Crash, error) {
-	if d.ListCrashes == nil {
-		return nil, nil
-	}
 	return d.ListCrashes(ctx)
 }
 

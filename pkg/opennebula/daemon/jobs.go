@@ -1,50 +1,64 @@
+// Package daemon is the part of package opennebula that runs in keeponed. It connects the jobs with the real containers,
+// hypervisors and Ceph.
 package daemon
 
 import (
 	"context"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/drain"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostfence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/repair"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/opennebula/setup"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmpower"
 )
 
-// jobs contains the servers of one daemon.
-type jobs struct {
-	daemon  *access.Daemon
-	setup   *setup.Server
-	fencer  *hostfence.Server
-	drains  *drain.Server
-	repairs *repair.Server
-	power   *vmpower.Server
-}
-
-func newJobs(daemon *access.Daemon) jobs {
-	fencer := &hostfence.Server{Daemon: daemon}
-	return jobs{
-		daemon:  daemon,
-		setup:   &setup.Server{Daemon: daemon},
-		fencer:  fencer,
-		drains:  &drain.Server{Daemon: daemon},
-		repairs: &repair.Server{Daemon: daemon, Fencer: fencer},
-		power:   &vmpower.Server{Daemon: daemon, Fencer: fencer},
+// Parts is what some jobs need beside the daemon.
+type Parts struct {
+	Locks interface {
+		restart.Locks
+		setup.PoolChecker
 	}
+	Fences      access.StorageFences
+	Ceph        hostfence.Ceph
+	Guards      hostfence.Guards
+	Hypervisor  libvirt.Exec
+	ListForeign func(context.Context) ([]string, error)
 }
 
-func (j jobs) handle() {
-	j.daemon.Handle()
-	j.setup.Handle()
-	j.fencer.Handle()
-	j.drains.Handle()
-	j.repairs.Handle()
-	j.power.Handle()
+// Jobs contains the servers of one daemon.
+type Jobs struct {
+	Setup   *setup.Server
+	Fencer  *hostfence.Server
+	Drains  *drain.Server
+	Repairs *repair.Server
+	Power   *vmpower.Server
 }
 
-// keepReconciled repairs what failures and interrupted drains have left, until ctx is canceled.
-func (j jobs) keepReconciled(ctx context.Context) {
-	defer clock.Go(ctx, j.drains.KeepHostsEnabled)()
-	j.repairs.KeepReconciled(ctx)
+// NewJobs creates the servers, and adds their requests and work to those of the daemon.
+func NewJobs(daemon *access.Daemon, parts Parts) Jobs {
+	fencer := hostfence.NewServer(daemon, parts.Fences, parts.Ceph, parts.Guards)
+	j := Jobs{
+		Setup:   setup.NewServer(daemon, parts.Locks, parts.Fences.Ceph),
+		Fencer:  fencer,
+		Drains:  drain.NewServer(daemon, parts.ListForeign),
+		Repairs: repair.NewServer(daemon, fencer),
+		Power:   vmpower.NewServer(daemon, fencer, parts.Locks, parts.Hypervisor),
+	}
+	daemon.Handle()
+	j.Setup.Handle()
+	j.Fencer.Handle()
+	j.Drains.Handle()
+	j.Repairs.Handle()
+	j.Power.Handle()
+	return j
+}
+
+// KeepReconciled repairs what failures and interrupted drains have left, until ctx is canceled.
+func (j Jobs) KeepReconciled(ctx context.Context) {
+	defer clock.Go(ctx, j.Drains.KeepHostsEnabled)()
+	j.Repairs.KeepReconciled(ctx)
 }

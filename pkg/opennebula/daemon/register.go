@@ -17,55 +17,58 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostfence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 // Register adds this feature to a daemon.
 func Register(d *plugin.Daemon) {
-	j := newJobs(accessOf(d))
-	j.handle()
-	j.setup.Register(d)
-	j.fencer.Register(d)
-	j.power.Register(d)
-	d.WhenCurrent(j.keepReconciled)
+	a := accessOf(d)
+	j := NewJobs(a, partsOf(d, a))
+	j.Setup.Register(d)
+	j.Fencer.Register(d)
+	j.Power.Register(d)
+	d.WhenCurrent(j.KeepReconciled)
 	watchDatabases(d)
-	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnRepairs.Set(&own.Extra, j.repairs.RepairsLeft()) })
+	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnRepairs.Set(&own.Extra, j.Repairs.RepairsLeft()) })
 	d.CephAddresses = opennebula.CephAddressesOf
 	d.ProofsInUse = opennebula.ProofsInUse
 }
 
-// accessOf returns the real containers, hypervisors and Ceph of a daemon.
+// accessOf returns the real containers and the hypervisor of a daemon.
 func accessOf(d *plugin.Daemon) *access.Daemon {
+	crashLog := &libvirt.CrashLog{}
 	a := &access.Daemon{
-		Server: d.Requests, FrontEnds: frontEndsOf(d), IsOff: d.Power.IsOff,
-		ListVMs: func(ctx context.Context) ([]libvirt.VM, error) { return libvirt.AllVMs(ctx, libvirt.Here) },
-		HasPlan: func(state *core.State) bool {
+		Server: d.Requests, FrontEnds: frontEndsOf(d), OwnView: d.View, IsOff: d.Power.IsOff,
+		IsPlanActive: func(state *core.State) bool {
 			return slices.ContainsFunc(d.PlannedWork, func(isActive func(*core.State) bool) bool { return isActive(state) })
 		},
+		ListVMs:     func(ctx context.Context) ([]libvirt.VM, error) { return libvirt.AllVMs(ctx, libvirt.Here) },
+		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return libvirt.List(ctx, libvirt.Here) },
+		ListCrashes: func(context.Context) ([]libvirt.Crash, error) { return crashLog.Crashes(time.Now()) },
 	}
-	locks := helperLocks{d.Helpers, d.Ceph}
-	crashLog := &libvirt.CrashLog{}
-	a.Guests = Guests{
-		ListCrashes:   func(context.Context) ([]libvirt.Crash, error) { return crashLog.Crashes(time.Now()) },
-		Cloud:         func(service core.ServiceName) (restart.Cloud, error) { return a.Client(service) },
-		ListDomains:   func(ctx context.Context) (libvirt.Domains, error) { return libvirt.List(ctx, libvirt.Here) },
-		ListForeign:   listForeignHere,
-		Hypervisor:    libvirt.Here,
-		Locks:         locks,
-		OwnView:       d.View,
-		HeartbeatPort: d.File.Ports.Heartbeat,
-		HostKey: func(host core.NodeName) ([]byte, error) {
-			state := a.Cluster.State()
-			return d.Keys.HostKeyOf(host, state.HostKeyGeneration(host))
-		},
-		Fences:       StorageFences{Ceph: helperFence{d.Helpers, d.Ceph}, Local: libvirt.Host{Run: libvirt.Here}, Remote: a.HostOverSSH},
-		AskCeph:      d.AskCeph,
-		LockedImages: locks.lockedImages,
-	}
+	a.Cloud = func(service core.ServiceName) (restart.Cloud, error) { return a.Client(service) }
 	return a
 }
 
-// listForeignHere implements Guests.ListForeign.
+// partsOf returns the real Ceph, hosts and keys of a daemon.
+func partsOf(d *plugin.Daemon, a *access.Daemon) Parts {
+	locks := helperLocks{d.Helpers, d.Ceph}
+	keyOf := func(host core.NodeName) ([]byte, error) {
+		state := a.Cluster.State()
+		return d.Keys.HostKeyOf(host, state.HostKeyGeneration(host))
+	}
+	return Parts{
+		Locks:       locks,
+		Fences:      access.StorageFences{Ceph: helperFence{d.Helpers, d.Ceph}, Local: libvirt.Host{Run: libvirt.Here}, Remote: a.HostOverSSH},
+		Ceph:        hostfence.Ceph{Ask: d.AskCeph, LockedImages: locks.lockedImages},
+		Guards:      hostfence.Guards{KeyOf: keyOf, Port: d.File.Ports.Heartbeat},
+		Hypervisor:  libvirt.Here,
+		ListForeign: listForeignHere,
+	}
+}
+
+// listForeignHere returns the domains of this node that OpenNebula has not created.
 func listForeignHere(ctx context.Context) ([]string, error) {
 	names, err := libvirt.Foreign(ctx, libvirt.Here)
 	if err != nil && libvirt.IsUnused(libvirt.RunDir) {
@@ -75,8 +78,8 @@ func listForeignHere(ctx context.Context) ([]string, error) {
 }
 
 // frontEndsOf returns the access to the containers of a daemon's node.
-func frontEndsOf(d *plugin.Daemon) FrontEnds {
-	return FrontEnds{
+func frontEndsOf(d *plugin.Daemon) access.FrontEnds {
+	return access.FrontEnds{
 		Client: func(service core.ServiceSpec, login core.ProbeSpec) (*oned.Client, error) {
 			return newClient(d, service, login)
 		},

@@ -44,12 +44,8 @@ func (s *Server) allDomains(ctx context.Context, c requests.Caller, node core.No
 }
 
 func (s *Server) allDomainsHere(ctx context.Context, _ string, _ struct{}, _ func(string)) (opennebula.Domains, error) {
-	var foreign []string
 	var ours libvirt.Domains
-	var err error
-	if s.ListForeign != nil {
-		foreign, err = s.ListForeign(ctx)
-	}
+	foreign, err := s.ListForeign(ctx)
 	if err == nil {
 		ours, err = s.ListDomains(ctx)
 	}

@@ -3,6 +3,8 @@
 package drain
 
 import (
+	"context"
+
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -12,9 +14,16 @@ import (
 // Server drains hosts for the front-ends of one node.
 type Server struct {
 	*access.Daemon
+	// ListForeign returns the domains of this node that OpenNebula has not created.
+	ListForeign func(context.Context) ([]string, error)
 
 	evacuations evacuationRecords
 	undrains    undrains
+}
+
+// NewServer returns the drains of one daemon.
+func NewServer(daemon *access.Daemon, listForeign func(context.Context) ([]string, error)) *Server {
+	return &Server{Daemon: daemon, ListForeign: listForeign}
 }
 
 // Handle adds drains and their predictions to the server of requests.

@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"context"
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
@@ -9,7 +10,7 @@ import (
 
 // newServer returns a server that handles its requests.
 func newServer(daemon *access.Daemon) *Server {
-	s := &Server{Daemon: daemon}
+	s := NewServer(daemon, func(context.Context) ([]string, error) { return nil, nil })
 	daemon.Handle()
 	s.Handle()
 	return s

@@ -229,9 +229,9 @@ func TestHostIsEnabledAfterAnAbandonedMigration(t *testing.T) {
 	for _, byPlan := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			m := newMonitored(t)
-			m.HasPlan = func(*core.State) bool { return byPlan }
+			m.IsPlanActive = func(*core.State) bool { return byPlan }
 			drainFor(t, m.Server, time.Minute)
-			m.HasPlan = nil
+			m.IsPlanActive = func(*core.State) bool { return false }
 			m.KeepHostsEnabled(accesstest.Within(t, time.Minute))
 			if got := m.cloud.Taken(); slices.Contains(got, accesstest.SetEnabled) != byPlan {
 				t.Errorf("by a plan: %t, did %q", byPlan, got)

@@ -48,7 +48,7 @@ func TestFencesNeedCephsConsent(t *testing.T) {
 			l := accesstest.NewLed(t, core.Level)
 			l.Silent["c"] = true
 			s := front(l, "b", false, accesstest.ErrBroken)
-			s.AskCeph = func(context.Context, helper.Request) (helper.Response, error) {
+			s.Ceph.Ask = func(context.Context, helper.Request) (helper.Response, error) {
 				return helper.Response{Cost: c.cost}, c.err
 			}
 			s.Call = func(context.Context, core.NodeName, string, any, any) error { return accesstest.ErrBroken }

@@ -106,7 +106,7 @@ func hostNamed(spec core.Spec, names []string) (core.NodeName, error) {
 // guardConf returns the configuration with which the guard of a host sends heartbeats to every node. It sends from
 // any address of the host.
 func (s *Server) guardConf(state core.State, host core.NodeName) (string, error) {
-	key, err := s.HostKey(host)
+	key, err := s.Guards.KeyOf(host)
 	if err != nil {
 		return "", err
 	}
@@ -115,7 +115,7 @@ func (s *Server) guardConf(state core.State, host core.NodeName) (string, error)
 	for _, node := range state.Spec.Nodes {
 		peer := guard.Peer{Node: node.Name, Key: guard.Key(key)}
 		for i, link := range node.Links {
-			peer.Links = append(peer.Links, netip.AddrPortFrom(link, s.HeartbeatPort))
+			peer.Links = append(peer.Links, netip.AddrPortFrom(link, s.Guards.Port))
 			if i < len(conf.Links) {
 				continue
 			}
@@ -154,7 +154,7 @@ func (s *Server) addGuard(ctx context.Context, host core.NodeName) error {
 			})
 		case clock.Since(ctx, began) >= firstHeartbeatTimeout || clock.Pause(ctx, hostFenceAgain/2) != nil:
 			return fmt.Errorf("the heartbeats of %s do not reach %s. The host needs a route to a link of each node, and UDP port %d must be open there",
-				host, strings.Join(deaf, ", "), s.HeartbeatPort)
+				host, strings.Join(deaf, ", "), s.Guards.Port)
 		}
 	}
 }

@@ -31,8 +31,8 @@ func newGuardCloud(t *testing.T, views hostViews) (*Server, *accesstest.Cluster)
 		state.Spec.Hosts = []core.HostSpec{{Name: "kvm1", HostName: "hypervisor.example.org", BMC: &core.BMCSpec{}}}
 		accesstest.SetNode(state, core.Node{Name: "n1", State: core.NodeDown})
 	})
-	s.HeartbeatPort = 7000
-	s.HostKey = func(core.NodeName) ([]byte, error) { return make([]byte, len(guard.Key{})), nil }
+	s.Guards.Port = 7000
+	s.Guards.KeyOf = func(core.NodeName) ([]byte, error) { return make([]byte, len(guard.Key{})), nil }
 	s.OwnView = func(core.State) core.View { return core.View{Hosts: hostViews{"kvm1": views["n2"]}} }
 	s.Call = func(_ context.Context, node core.NodeName, _ string, _, response any) error {
 		if node != "n3" {
@@ -103,7 +103,7 @@ func TestGuardSendsOnEachLink(t *testing.T) {
 func TestGuardConfIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster := newGuardCloud(t, nil)
-		s.HostKey = func(core.NodeName) ([]byte, error) { return nil, accesstest.ErrBroken }
+		s.Guards.KeyOf = func(core.NodeName) ([]byte, error) { return nil, accesstest.ErrBroken }
 		if _, err := guardStep(t.Context(), s, opennebula.GuardConf); !errors.Is(err, accesstest.ErrBroken) {
 			t.Errorf("without a key: %v", err)
 		}

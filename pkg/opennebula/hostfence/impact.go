@@ -33,10 +33,10 @@ func (s *Server) ImpactOf(ctx context.Context, state core.State, machine core.No
 	ctx, cancel := clock.WithTimeout(ctx, impactTimeout)
 	defer cancel()
 	pools := opennebula.Pools(&state)
-	if s.LockedImages == nil || len(pools) == 0 || !state.Spec.UsesCeph() {
+	if len(pools) == 0 || !state.Spec.UsesCeph() {
 		return s.impactOn(ctx, &state, machine, nil)
 	}
-	images, err := s.LockedImages(ctx, pools, addressesOf(&state, machine))
+	images, err := s.Ceph.LockedImages(ctx, pools, addressesOf(&state, machine))
 	impact := failedImpact(err)
 	if err == nil {
 		impact = s.impactOn(ctx, &state, machine, images)
@@ -72,14 +72,11 @@ func failedImpact(err error) core.Impact {
 
 // cephNeeds returns what Ceph lacks, or would lack, without the machine's monitors and OSDs.
 func (s *Server) cephNeeds(ctx context.Context, state *core.State, machine core.NodeName) (string, error) {
-	if s.AskCeph == nil {
-		return "", nil
-	}
 	costs := storage.Costs{At: addressesOf(state, machine), Names: []string{string(machine)}, IncludeDown: true}
 	if spec := state.Spec.Machine(machine); spec != nil && spec.HostName != "" {
 		costs.Names = append(costs.Names, spec.HostName)
 	}
-	response, err := s.AskCeph(ctx, helper.Request{Costs: &costs})
+	response, err := s.Ceph.Ask(ctx, helper.Request{Costs: &costs})
 	if err != nil {
 		return "", err
 	}

@@ -3,11 +3,15 @@
 package hostfence
 
 import (
+	"context"
+	"net/netip"
+
 	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
@@ -16,9 +20,31 @@ import (
 // Server fences hosts for the front-ends of one node.
 type Server struct {
 	*access.Daemon
+	Fences access.StorageFences
+	Ceph   Ceph
+	Guards Guards
 
 	hostFences hostFences // requested by front-ends here
 	workingVMs workingVMs
+}
+
+// Ceph tells what the loss of a machine would cost.
+type Ceph struct {
+	// Ask queries Ceph about its daemons.
+	Ask func(context.Context, helper.Request) (helper.Response, error)
+	// LockedImages returns the disks in some pools whose lock belongs to one of the addresses.
+	LockedImages func(ctx context.Context, pools []string, at []netip.Addr) ([]string, error)
+}
+
+// Guards is what the guard of a standalone host needs to reach the nodes.
+type Guards struct {
+	KeyOf func(host core.NodeName) ([]byte, error)
+	Port  uint16 // of heartbeats
+}
+
+// NewServer returns the fences of one daemon.
+func NewServer(daemon *access.Daemon, fences access.StorageFences, ceph Ceph, guards Guards) *Server {
+	return &Server{Daemon: daemon, Fences: fences, Ceph: ceph, Guards: guards}
 }
 
 // Handle adds the requests about guards and fence devices to the server of requests.

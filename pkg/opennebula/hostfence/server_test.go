@@ -10,7 +10,7 @@ import (
 
 // newServer returns a server that handles its requests.
 func newServer(daemon *access.Daemon) *Server {
-	s := &Server{Daemon: daemon}
+	s := NewServer(daemon, access.StorageFences{}, Ceph{Ask: accesstest.AskNoCeph, LockedImages: accesstest.NoLockedImages}, Guards{})
 	daemon.Handle()
 	s.Handle()
 	return s

@@ -17,6 +17,11 @@ type Server struct {
 	repairs repairs
 }
 
+// NewServer returns the repairs of one daemon.
+func NewServer(daemon *access.Daemon, fencer *hostfence.Server) *Server {
+	return &Server{Daemon: daemon, Fencer: fencer}
+}
+
 // Handle adds `keepone opennebula reconcile` to the server of requests.
 func (s *Server) Handle() {
 	requests.Handle(s.Server, opennebula.MethodReconcile, rpc.AccessChange, s.reconcile)

@@ -85,7 +85,7 @@ func TestSetupFollowsTheCloud(t *testing.T) {
 			}
 
 			m.cloud.Change(func() { m.cloud.CephPool = "vms" })
-			m.Locks = checkedPools{err: &fault.Failure{Code: fault.CodeNoCap}}
+			m.Pools = checkedPools{err: &fault.Failure{Code: fault.CodeNoCap}}
 			runFor(t, 2*compareEvery, m.keepSetUp)
 			if setup, _ := m.restarts(); !slices.Equal(setup.Pools, []string{"vms"}) {
 				t.Errorf("the pools are %q", setup.Pools)

@@ -90,7 +90,7 @@ func TestCheckOfPools(t *testing.T) {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			m := newMemoryCloud(t)
 			accesstest.PutRow(t, m.Daemon, opennebula.Setups, "one", opennebula.Setup{Pools: c.recorded})
-			m.cloud.CephPool, m.Locks = "vms", checkedPools{err: c.err}
+			m.cloud.CephPool, m.Pools = "vms", checkedPools{err: c.err}
 			done := m.check(t)
 			if got := checkOf(done.Checks, "pools"); got.OK != c.ok || !strings.Contains(got.Text, c.says) {
 				t.Errorf("%+v, want %t and %q", got, c.ok, c.says)

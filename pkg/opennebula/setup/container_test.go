@@ -11,7 +11,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 )
 
@@ -42,7 +41,7 @@ func newMemoryCloud(t *testing.T) *memoryCloud {
 	m.Server, m.cluster, m.cloud = newCloud(t, "")
 	m.FrontEnds.Run = m.run
 	m.FrontEnds.Program = func() ([]byte, error) { return []byte("program"), nil }
-	m.Locks = checkedPools{}
+	m.Pools = checkedPools{}
 	return m
 }
 
@@ -131,7 +130,6 @@ func checkOf(checks []api.Check, what string) api.Check {
 
 // checkedPools is a Ceph whose check of pools has a fixed result.
 type checkedPools struct {
-	access.Locks
 	err error
 }
 

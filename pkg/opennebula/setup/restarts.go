@@ -182,7 +182,7 @@ func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, se
 	defer cancel()
 	const slow = ". The first write of a restarted VM then waits for 30 s"
 	var failure *fault.Failure
-	switch err := s.Locks.Check(ctx, pools); {
+	switch err := s.Pools.Check(ctx, pools); {
 	case err == nil:
 		return api.Check{What: "pools", OK: true, Text: "keepone can find the locks of lost VMs in " + strings.Join(pools, ", ")}, false
 	case !errors.As(err, &failure) || failure.Code != fault.CodeNoCap:

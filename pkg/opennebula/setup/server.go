@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
 	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
@@ -20,11 +21,24 @@ import (
 // Server sets up and checks the front-ends of one node.
 type Server struct {
 	*access.Daemon
+	Pools PoolChecker
+	Ceph  storagefence.Ceph // nil without Ceph
 
 	settingUp   sync.Mutex  // held while this node changes a front-end's setup
 	isAutomatic atomic.Bool // keepone itself wants or holds settingUp
 	monitoring  monitoringWatch
 	units       unitWatch
+}
+
+// PoolChecker checks keepone's access to the pools of OpenNebula's datastores.
+type PoolChecker interface {
+	// Check returns an error if keepone's user may not read one of the pools.
+	Check(ctx context.Context, pools []string) error
+}
+
+// NewServer returns the setup of one daemon.
+func NewServer(daemon *access.Daemon, pools PoolChecker, ceph storagefence.Ceph) *Server {
+	return &Server{Daemon: daemon, Pools: pools, Ceph: ceph}
 }
 
 // Handle adds the setup and its checks to the server of requests.

@@ -23,7 +23,7 @@ const (
 func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName) (checks []api.Check, lacksPermission bool) {
 	state := s.Cluster.State()
 	setup, restarts := opennebula.Restarts(&state, service)
-	if !restarts || len(setup.Pools) == 0 || s.Fences.Ceph == nil {
+	if !restarts || len(setup.Pools) == 0 || s.Ceph == nil {
 		return nil, false
 	}
 	line := func(ok bool, text string) []api.Check {
@@ -38,7 +38,7 @@ func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName
 	}
 	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
-	err := s.Fences.Ceph.CheckPermissions(ctx, setup.Pools)
+	err := s.Ceph.CheckPermissions(ctx, setup.Pools)
 	if failure, is := errors.AsType[*fault.Failure](err); is && failure.Code == fault.CodeNoCap {
 		obstacle := opennebula.FenceObstacle{Kind: opennebula.FenceNoPermission, Detail: failure.Message}
 		return line(false, explainObstacle(vmsWouldWait, obstacle, service)), true

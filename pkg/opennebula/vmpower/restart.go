@@ -132,8 +132,8 @@ func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, err
 	parts := restartParts{s, service}
 	r := &restart.Restarter{Node: s.Node, Service: service, Cluster: s.RestartCluster(), Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log}
 	r.Files = s.filesClient(service)
-	if s.Fences.Ceph != nil {
-		r.StorageFencer = storagefence.Fencer{Service: service, Cluster: s.RestartCluster(), Ceph: s.Fences.Ceph, Witness: s.Fencer.WitnessFor(service), Log: s.Log}
+	if s.Fencer.Fences.Ceph != nil {
+		r.StorageFencer = storagefence.Fencer{Service: service, Cluster: s.RestartCluster(), Ceph: s.Fencer.Fences.Ceph, Witness: s.Fencer.WitnessFor(service), Log: s.Log}
 	}
 	return r, nil
 }
@@ -153,11 +153,11 @@ func (p restartParts) EndLogins(ctx context.Context, host string) (int, error) {
 }
 
 func (p restartParts) Writers(ctx context.Context, host string) (libvirt.Writers, error) {
-	return p.server.Fences.Remote(p.service, host).Writers(ctx)
+	return p.server.Fencer.Fences.Remote(p.service, host).Writers(ctx)
 }
 
 func (p restartParts) Kill(ctx context.Context, host string, listed libvirt.Writers) error {
-	return p.server.Fences.Remote(p.service, host).Kill(ctx, listed)
+	return p.server.Fencer.Fences.Remote(p.service, host).Kill(ctx, listed)
 }
 
 func (p restartParts) StopIncoming(ctx context.Context, host string, vm int) error {

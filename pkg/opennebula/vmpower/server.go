@@ -5,18 +5,27 @@ package vmpower
 import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostfence"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 // Server starts and stops the VMs of the front-ends of one node.
 type Server struct {
 	*access.Daemon
-	Fencer *hostfence.Server
+	Locks      restart.Locks
+	Hypervisor libvirt.Exec // runs virsh on this node
+	Fencer     *hostfence.Server
 
 	stops stopMemories
 	files fileKeepers
+}
+
+// NewServer returns the restarts and shutdowns of one daemon.
+func NewServer(daemon *access.Daemon, fencer *hostfence.Server, locks restart.Locks, hypervisor libvirt.Exec) *Server {
+	return &Server{Daemon: daemon, Fencer: fencer, Locks: locks, Hypervisor: hypervisor}
 }
 
 // Handle adds the shutdown and the start of VMs, and the forecast of restarts, to the server of requests.

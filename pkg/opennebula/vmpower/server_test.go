@@ -10,7 +10,8 @@ import (
 
 // newServer returns a server that handles its requests.
 func newServer(daemon *access.Daemon) *Server {
-	s := &Server{Daemon: daemon, Fencer: &hostfence.Server{Daemon: daemon}}
+	fencer := hostfence.NewServer(daemon, access.StorageFences{}, hostfence.Ceph{Ask: accesstest.AskNoCeph, LockedImages: accesstest.NoLockedImages}, hostfence.Guards{})
+	s := NewServer(daemon, fencer, nil, nil)
 	daemon.Handle()
 	s.Fencer.Handle()
 	s.Handle()

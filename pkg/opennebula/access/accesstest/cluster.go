@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"sync"
@@ -20,9 +21,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // Request asks for a drain or undrain of n3, which the cluster answers at once.
@@ -165,6 +168,8 @@ func NewDaemon(t *testing.T, reconcile string) (*access.Daemon, *Cluster, *Oned)
 		Token: func() string { cluster.mu.Lock(); defer cluster.mu.Unlock(); tokens++; return strconv.Itoa(tokens) },
 		Go:    func(f func(context.Context)) { running.Go(func() { f(daemon) }) },
 	}, FrontEnds: ServeOned(t, cloud), ListVMs: func(context.Context) ([]libvirt.VM, error) { return nil, nil }}
+	s.IsPlanActive = noPlan
+	s.ListCrashes = noCrashes
 	s.Call = requeststest.CallItself(s.ServeHolder)
 	s.IsOff = func(context.Context, core.NodeName) (bool, error) { return true, nil }
 	t.Cleanup(func() {
@@ -268,3 +273,15 @@ func EnableRestarts(t *testing.T, s *access.Daemon, cluster *Cluster, cloud *One
 	s.ListDomains = func(context.Context) (libvirt.Domains, error) { return libvirt.Domains{7: false}, nil }
 	PutRow(t, s, opennebula.Setups, "one", opennebula.Setup{})
 }
+
+// AskNoCeph responds like a Ceph that has no daemon on any machine.
+func AskNoCeph(context.Context, helper.Request) (helper.Response, error) {
+	return helper.Response{Cost: &storage.Cost{}}, nil
+}
+
+// NoLockedImages responds like a Ceph in which no disk has a lock.
+func NoLockedImages(context.Context, []string, []netip.Addr) ([]string, error) { return nil, nil }
+
+func noPlan(*core.State) bool { return false }
+
+func noCrashes(context.Context) ([]libvirt.Crash, error) { return nil, nil }

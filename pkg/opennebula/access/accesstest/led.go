@@ -46,7 +46,7 @@ func (l *Led) DaemonOf(node core.NodeName, off bool, power error) *access.Daemon
 			defer l.Unlock()
 			return api.Facts{View: l.View(), Quorum: !l.NoLeader}
 		}, Go: func(f func(context.Context)) { l.running.Go(func() { f(l.daemon) }) },
-	}, IsOff: func(context.Context, core.NodeName) (bool, error) { return off, power }, FrontEnds: l.frontEnds}
+	}, IsOff: func(context.Context, core.NodeName) (bool, error) { return off, power }, FrontEnds: l.frontEnds, IsPlanActive: noPlan, ListCrashes: noCrashes}
 }
 
 // Run calls f while the cluster has a leader.
