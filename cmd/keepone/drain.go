@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// guestsTimeout is the default timeout of `keepone drain --guests`.
-const guestsTimeout = time.Hour
+// vmsTimeout is the default timeout of `keepone drain --guests`.
+const vmsTimeout = time.Hour
 
 func drainCommand(c *console.Console) *cobra.Command {
 	cmd := nodeRequestCommand(c, core.RequestDrain, &cobra.Command{
@@ -29,24 +29,24 @@ func drainCommand(c *console.Console) *cobra.Command {
 			"it then asks for confirmation.",
 		Example: "keepone drain n1\nkeepone drain n1 --guests",
 	}, "")
-	var guests bool
+	var forecasts bool
 	var timeout time.Duration
-	cmd.Flags().BoolVar(&guests, "guests", false, "first migrate OpenNebula's VMs to other hosts")
-	durationFlag(cmd, &timeout, "guests-timeout", guestsTimeout, "with --guests: `duration` after which the migration times out")
+	cmd.Flags().BoolVar(&forecasts, "guests", false, "first migrate OpenNebula's VMs to other hosts")
+	durationFlag(cmd, &timeout, "guests-timeout", vmsTimeout, "with --guests: `duration` after which the migration times out")
 	drain := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		noWait := cmd.Flags().Changed("no-wait")
 		switch {
-		case guests && (noWait || timeout <= 0):
+		case forecasts && (noWait || timeout <= 0):
 			return console.WrongUsage(errors.New("--guests waits for the VMs: omit --no-wait, and use a --guests-timeout such as 1h"))
-		case !guests && cmd.Flags().Changed("guests-timeout"):
+		case !forecasts && cmd.Flags().Changed("guests-timeout"):
 			return console.WrongUsage(errors.New("--guests-timeout needs --guests"))
 		}
 		if err := confirmQuorumRisk(cmd.Context(), c, core.NodeName(args[0])); err != nil {
 			return err
 		}
-		if guests {
-			if err := moveGuests(cmd.Context(), c, opennebula.Guests{Node: core.NodeName(args[0]), For: timeout}); err != nil {
+		if forecasts {
+			if err := moveVMs(cmd.Context(), c, opennebula.MoveRequest{Node: core.NodeName(args[0]), For: timeout}); err != nil {
 				return err
 			}
 		}
@@ -83,17 +83,17 @@ func confirmQuorumRisk(ctx context.Context, c *console.Console, node core.NodeNa
 	}
 }
 
-// moveGuests migrates the VMs of a node. It returns an error if a VM stays behind.
-func moveGuests(ctx context.Context, c *console.Console, request opennebula.Guests) error {
-	var moved opennebula.GuestsMoved
-	if err := c.CallAndFollow(ctx, opennebula.MethodGuests, request, &moved); err != nil {
+// moveVMs migrates the VMs of a node. It returns an error if a VM stays behind.
+func moveVMs(ctx context.Context, c *console.Console, request opennebula.MoveRequest) error {
+	var moved opennebula.VMsMoved
+	if err := c.CallAndFollow(ctx, opennebula.MethodMoveVMs, request, &moved); err != nil {
 		return err
 	}
 	if len(moved.Left) == 0 {
 		c.Printf("OpenNebula runs no VM on %s any more. Migrated: %d.\n", request.Node, moved.Moved)
 		return nil
 	}
-	if err := opennebula.GuestsLeftText(c.Out, moved.Left, c.Style()); err != nil {
+	if err := opennebula.VMsLeftText(c.Out, moved.Left, c.Style()); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w: %s is not drained, because VMs stay there. Shut them down or make them movable, then repeat the command. "+

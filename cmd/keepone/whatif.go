@@ -48,17 +48,17 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 		if err := c.Query(cmd.Context(), api.MethodCosts, api.Costs{Node: core.NodeName(lose)}, &cost); err == nil { // otherwise the cost is unknown
 			found.NotPoweredOff = cost.Reason
 		}
-		guests := forecastGuests(cmd.Context(), c, opennebula.ForecastRequest{Node: core.NodeName(lose), Service: core.ServiceName(service)})
-		noRestart := hostWithoutRestart(state, found, guests)
+		forecasts := forecastVMs(cmd.Context(), c, opennebula.ForecastRequest{Node: core.NodeName(lose), Service: core.ServiceName(service)})
+		noRestart := hostWithoutRestart(state, found, forecasts)
 		if noRestart != "" {
-			for i, f := range guests {
-				guests[i] = opennebula.Forecast{Service: f.Service, Starts: map[string][]int{}, Waits: []opennebula.Wait{}, Unknown: noRestart}
+			for i, f := range forecasts {
+				forecasts[i] = opennebula.Forecast{Service: f.Service, Starts: map[string][]int{}, Waits: []opennebula.Wait{}, Unknown: noRestart}
 			}
 		}
-		opennebula.Forecasts.Set(&found.Extra, guests)
+		opennebula.Forecasts.Set(&found.Extra, forecasts)
 		return result{
 			value: found, problems: slices.ContainsFunc(found.Services, func(s report.WhatIfService) bool { return s.Missing != "" }),
-			text: func(w io.Writer, s terminal.Style) error { return whatIfText(w, found, guests, noRestart, s) },
+			text: func(w io.Writer, s terminal.Style) error { return whatIfText(w, found, forecasts, noRestart, s) },
 		}, nil
 	})
 	cmd.Flags().StringVar(&lose, "lose", "", "`node` or standalone host that fails")
@@ -68,11 +68,11 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 }
 
 // whatIfText writes both cases of a prediction. noRestart is the result of hostWithoutRestart.
-func whatIfText(w io.Writer, loss report.WhatIf, guests []opennebula.Forecast, noRestart string, style terminal.Style) error {
+func whatIfText(w io.Writer, loss report.WhatIf, forecasts []opennebula.Forecast, noRestart string, style terminal.Style) error {
 	var rest strings.Builder
 	var err error
 	if noRestart == "" {
-		err = opennebula.ForecastText(&rest, loss, guests, style)
+		err = opennebula.ForecastText(&rest, loss, forecasts, style)
 	} else {
 		p := terminal.Printer{Style: style}
 		p.Problem(noRestart, "")
@@ -80,7 +80,7 @@ func whatIfText(w io.Writer, loss report.WhatIf, guests []opennebula.Forecast, n
 	}
 	mayDiffer := loss.BMC == "" && loss.NoAction == "" && noRestart == ""
 	if loss.Unplugged != nil && mayDiffer {
-		err = errors.Join(err, report.UnpluggedText(&rest, loss, style), opennebula.UnpluggedForecastText(&rest, loss, guests, style))
+		err = errors.Join(err, report.UnpluggedText(&rest, loss, style), opennebula.UnpluggedForecastText(&rest, loss, forecasts, style))
 	}
 	if style.Lines > 0 { // the steps matter least, so they are shortened first
 		style.Lines = max(style.Lines-strings.Count(rest.String(), "\n"), style.Lines/2)
@@ -94,9 +94,9 @@ func whatIfText(w io.Writer, loss report.WhatIf, guests []opennebula.Forecast, n
 
 // hostWithoutRestart returns why keepone would not restart the VMs of a lost standalone host. It returns "" if keepone
 // would, and for a node.
-func hostWithoutRestart(state core.State, loss report.WhatIf, guests []opennebula.Forecast) string {
+func hostWithoutRestart(state core.State, loss report.WhatIf, forecasts []opennebula.Forecast) string {
 	name := core.NodeName(loss.Lose)
-	knowsStorageFence := slices.ContainsFunc(guests, func(f opennebula.Forecast) bool { return f.StorageFence != nil })
+	knowsStorageFence := slices.ContainsFunc(forecasts, func(f opennebula.Forecast) bool { return f.StorageFence != nil })
 	switch {
 	case state.Spec.Host(name) == nil:
 	case loss.BMC != "" && !knowsStorageFence:
@@ -124,8 +124,8 @@ func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (predic
 	return prediction, state, err
 }
 
-// forecastGuests returns nothing if keeponed is too old for the request, or does not respond.
-func forecastGuests(ctx context.Context, c *console.Console, request opennebula.ForecastRequest) (all []opennebula.Forecast) {
+// forecastVMs returns nothing if keeponed is too old for the request, or does not respond.
+func forecastVMs(ctx context.Context, c *console.Console, request opennebula.ForecastRequest) (all []opennebula.Forecast) {
 	if err := c.Query(ctx, opennebula.MethodForecast, request, &all); err != nil {
 		return nil
 	}

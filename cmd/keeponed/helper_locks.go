@@ -56,7 +56,7 @@ func doLocksJob(ctx context.Context, job daemon.LocksJob, owners map[string][]st
 // listLocks adds the clients of one machine's VMs to owners.
 func listLocks(ctx context.Context, conn *rbd.Conn, job daemon.LocksJob, owners map[string][]string) error {
 	for _, pool := range job.Pools {
-		found, err := conn.GuestLocksAt(ctx, pool, job.ListAt)
+		found, err := conn.VMLocksAt(ctx, pool, job.ListAt)
 		if err != nil && !fault.HasCode(err, fault.CodeImageMissing) { // that pool is in another Ceph cluster
 			return err
 		}
@@ -70,7 +70,7 @@ func cutOffMachine(ctx context.Context, conn *rbd.Conn, job daemon.LocksJob, own
 	all := map[string][]string{}
 	var clients []string
 	for _, pool := range job.Pools {
-		found, err := conn.GuestLocksAt(ctx, pool, job.CutOffAt)
+		found, err := conn.VMLocksAt(ctx, pool, job.CutOffAt)
 		if err != nil {
 			return err
 		}

@@ -78,7 +78,7 @@ func ledgerOf(s *core.State, records []history.Record, service core.ServiceName)
 // concerns reports whether an event may change the ledger of a service.
 func concerns(e core.Event, service core.ServiceName) bool {
 	switch e.Kind {
-	case core.EventGuests, core.EventCrash:
+	case core.EventVMs, core.EventCrash:
 		return false
 	case core.EventBlackout:
 		return true

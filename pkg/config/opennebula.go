@@ -90,9 +90,9 @@ const (
 	maxStartsPerHost = 100
 )
 
-// readGuests returns zero values for the defaults, so that the defaults need no level. It keeps any value of
+// readVMs returns zero values for the defaults, so that the defaults need no level. It keeps any value of
 // guests_after, because that default depends on the level.
-func readGuests(s section) (g core.GuestsSpec) {
+func readVMs(s section) (g core.GuestsSpec) {
 	g.ByHook = s.oneOf("restart_by", restartByKeepone, restartByKeepone, restartByHook) == restartByHook
 	after := s.duration("guests_after", 0)
 	if after != 0 && after < minGuestsAfter {

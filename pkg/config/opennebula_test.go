@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestGuestsAfterValues(t *testing.T) {
+func TestVMsAfterValues(t *testing.T) {
 	for section, want := range map[string][]time.Duration{
 		"": nil,
 		"[service.opennebula]\nguests_after = \"15s\"\n": {15 * time.Second},

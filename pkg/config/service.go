@@ -84,7 +84,7 @@ func readService(s section, cluster string) servicePart {
 	part.Restart = readRestart(s.table("restart"))
 	frontEnd := s.table("opennebula")
 	part.Reconcile = readReconcile(frontEnd)
-	part.Guests = readGuests(frontEnd)
+	part.Guests = readVMs(frontEnd)
 	part.StartLimit = s.duration("start_limit", defaultStartLimit)
 	part.StopLimit = s.duration("stop_limit", defaultStopLimit)
 	return part

@@ -54,7 +54,7 @@ const (
 	EventBackup   EventKind = "backup"  // a scheduled backup failed, or works again after that
 	// keepone ran a command to repair OpenNebula after the loss of a front-end or a host
 	EventRepair EventKind = "repair"
-	EventGuests EventKind = "guests" // virtual machines of a lost host run again, or why they do not
+	EventVMs    EventKind = "guests" // virtual machines of a lost host run again, or why they do not
 	// most nodes were off at the same time, so that no node knows exactly for how long
 	EventBlackout  EventKind = "blackout"
 	EventAlert     EventKind = "alert" // a problem in the status has lasted for some time

@@ -191,7 +191,7 @@ func TestHolderWhoseCutOffFails(t *testing.T) {
 	}, aDayLater, commit(fenceB), fenceIs(FenceFailed), downFor("b", time.Minute))
 }
 
-func TestFinalizeKeepsGuestsAfterOfTheDocument(t *testing.T) {
+func TestFinalizeKeepsVMsAfterOfTheDocument(t *testing.T) {
 	x := newSituation(t, atLevel(levelPatience-1))
 	before := x.s
 	commit(Finalize{Level: Level, GuestsAfter: map[ServiceName]time.Duration{"one": 15 * time.Second}})(x)

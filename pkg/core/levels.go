@@ -50,7 +50,7 @@ const (
 
 	levelTables       = 15 // and format 2 of log entries and snapshots
 	levelRequestEpoch = 15
-	levelGuests       = 15 // settings for restarting VMs
+	levelVMs          = 15 // settings for restarting VMs
 	levelFenceDevices = 15 // and the K_g of a BMC
 	levelUPS          = 15
 	levelLUNs         = 15
@@ -197,7 +197,7 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"MoveAfter":  levelMoveAfter,
 		"Backup":     levelBackups,
 		"Reconcile":  levelHosts,
-		"Guests":     levelGuests,
+		"Guests":     levelVMs,
 		"Shares":     levelHostSettings,
 	},
 	reflect.TypeFor[ShareSpec](): {
@@ -270,9 +270,9 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"Key":          levelSafeDefaults,
 	},
 	reflect.TypeFor[GuestsSpec](): {
-		"ByHook":         levelGuests,
-		"After":          levelGuests,
-		"StartsPerHost":  levelGuests,
+		"ByHook":         levelVMs,
+		"After":          levelVMs,
+		"StartsPerHost":  levelVMs,
 		"NoStorageFence": levelStorageFence,
 		"NoCrashRestart": levelPatience,
 		"NoAutoSetup":    levelSafeDefaults,

@@ -220,7 +220,7 @@ func (c SetRow) needsLeader(s *State) bool {
 
 // memberEvents are the kinds of event that any member may add with a row.
 var memberEvents = []EventKind{
-	"", EventConfig, EventVolume, EventBackup, EventGuests, EventRoll, EventPower, EventStorageFence,
+	"", EventConfig, EventVolume, EventBackup, EventVMs, EventRoll, EventPower, EventStorageFence,
 	EventDriverFailed, EventDriverWorks, EventUnmonitored, EventMonitored, EventUnprotected, EventProtected, EventCrash,
 }
 

@@ -123,7 +123,7 @@ var forms = map[core.EventKind][]form{
 		anyText,
 	},
 	// A second sentence explains why VMs are still down. The first one contains only numbers and host names.
-	core.EventGuests: {
+	core.EventVMs: {
 		{VMsStillDown, "{count} {vms} of {word} {text}. {detail}"},
 		{VMsStillDown, "{word} is not back in use in OpenNebula. {detail}"},
 		{VMsRunAgain, "{count} {vms} of {word} {text}"},
@@ -190,7 +190,7 @@ var retiredForms = map[core.EventKind][]form{
 	core.EventRequest: {
 		{RequestMade, "{request} asked by {by}"},
 	},
-	core.EventGuests: {
+	core.EventVMs: {
 		{VMsStillDown, "{word} stays disabled in OpenNebula. {detail}"},
 		{VMsRunAgain, "{word} stays disabled in OpenNebula"},
 	},

@@ -103,7 +103,7 @@ var examples = map[core.EventKind]map[string]Record{
 		"onevm resume 7,9: VMs a, b on n1 were UNKNOWN": {What: RepairOrdered, command: "onevm resume 7,9", Detail: "VMs a, b on n1 were UNKNOWN"},
 		"host n1 is disabled: see the status":           {What: FreeText, Detail: "host n1 is disabled: see the status"},
 	},
-	core.EventGuests: {
+	core.EventVMs: {
 		"2 VMs of n1 run again on kvm1.example.org and n3 after 9 s":                    {What: VMsRunAgain, VMs: 2},
 		"1 VM of n1 runs again on n2 after 9 s, 1 waits for capacity. db: no host fits": {What: VMsStillDown, VMs: 1, Detail: "db: no host fits"},
 		"n1 is not back in use in OpenNebula. It refuses. Enable it":                    {What: VMsStillDown, Detail: "It refuses. Enable it"},
@@ -201,7 +201,7 @@ func TestSummary(t *testing.T) {
 		{core.EventRoll, "the roll has halted at n2: a: b. c", "the roll has halted at n2"},
 		{core.EventRoll, "the roll is resumed by root", "the roll is resumed by root"},
 		{core.EventRequest, "drain done: n1 is empty", "drain done"},
-		{core.EventGuests, "2 VMs of n1 can't start. No host fits. Add one", "2 VMs of n1 can't start"},
+		{core.EventVMs, "2 VMs of n1 can't start. No host fits. Add one", "2 VMs of n1 can't start"},
 		{core.EventConfig, "a: b", "a: b"},
 		{core.EventRoll, "a: b", "a: b"},
 	} {
@@ -240,7 +240,7 @@ func TestFreeTextIsNotAMarker(t *testing.T) {
 		{core.EventNode, "online → asleep: for now", Unknown},
 		{core.EventFence, "fence failed in attempt two: timeout", Unknown},
 		{core.EventFence, "storage: the event has another proof", Unknown},
-		{core.EventGuests, "all is well. Really", Unknown},
+		{core.EventVMs, "all is well. Really", Unknown},
 		{core.EventMaintenance, "", Unknown},
 		{"of a later version", "online: booted", Unknown},
 	} {

@@ -45,7 +45,7 @@ func (r Record) Text(service string) string {
 		return fmt.Sprintf("%s has stopped on %s, but its volume is not released: %s", service, r.Node, r.Reason)
 	case core.EventBlocked:
 		return fmt.Sprintf("%s can't be started: %s", service, r.Reason)
-	case core.EventGuests, core.EventCrash, core.EventBlackout, core.EventRoll, core.EventPower, core.EventStorageFence:
+	case core.EventVMs, core.EventCrash, core.EventBlackout, core.EventRoll, core.EventPower, core.EventStorageFence:
 		return r.Reason
 	}
 	switch r.What {
@@ -176,7 +176,7 @@ func ToneOf(kind core.EventKind) Tone {
 		return Bad
 	case core.EventStarted, core.EventPromoted, core.EventSwitchover, core.EventResolved, core.EventDriverWorks, core.EventMonitored, core.EventProtected, core.EventAlertOver:
 		return Good
-	case core.EventNode, core.EventContained, core.EventMaintenance, core.EventGuests, core.EventCrash, core.EventPower:
+	case core.EventNode, core.EventContained, core.EventMaintenance, core.EventVMs, core.EventCrash, core.EventPower:
 		return Notable
 	}
 	return Neutral

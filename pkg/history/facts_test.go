@@ -7,7 +7,7 @@ import (
 )
 
 func TestFactsTakePrecedenceOverTheReason(t *testing.T) {
-	e := core.Event{Kind: core.EventGuests, Reason: "5 VMs of n1 run again on n2 after 9 s. Nothing to do"}
+	e := core.Event{Kind: core.EventVMs, Reason: "5 VMs of n1 run again on n2 after 9 s. Nothing to do"}
 	if got := Decode(e).What; got != VMsStillDown {
 		t.Errorf("without facts: got %s, want %s", got, VMsStillDown)
 	}

@@ -24,7 +24,7 @@ func (r Record) headline(service string) string {
 			return Paused(service, took(r.Event, ""))
 		}
 		return WithoutQuorum(service, took(r.Event, ""))
-	case core.EventGuests:
+	case core.EventVMs:
 		return r.Summary
 	}
 	return ""
@@ -69,7 +69,7 @@ func (r Record) why() string {
 	case VMsStillDown:
 		return fmt.Sprintf("%s was lost. %s", r.Node, r.Detail)
 	}
-	if r.Kind == core.EventGuests {
+	if r.Kind == core.EventVMs {
 		return fmt.Sprintf("%s was lost", r.Node)
 	}
 	return r.Reason
@@ -120,7 +120,7 @@ func Phases(e core.Event) []Phase {
 		return nil
 	}
 	short := func(phase Phase) bool { return phase.Took < time.Millisecond }
-	if e.Kind == core.EventGuests {
+	if e.Kind == core.EventVMs {
 		fence := "until it was proven off"
 		if e.Proof == core.ProofStorage {
 			fence = "checks for signs of life, until it was cut off from Ceph"

@@ -48,7 +48,7 @@ var classes = map[core.EventKind]class{
 	core.EventUpgrade:      classOwn,
 	core.EventBackup:       classOwn,
 	core.EventRepair:       classOwn,
-	core.EventGuests:       classOwn,
+	core.EventVMs:          classOwn,
 	core.EventCrash:        classOwn,
 	core.EventRoll:         classOwn,
 	core.EventPower:        classOwn,
@@ -246,7 +246,7 @@ func (c *collector) addOwn(r history.Record) {
 		c.addRollOrPower(r)
 	case core.EventMaintenance:
 		c.addMaintenance(r)
-	case core.EventGuests:
+	case core.EventVMs:
 		c.addVMs(r)
 	default:
 		isDetailOfGrant := r.Kind == core.EventConfig && r.Epoch != 0

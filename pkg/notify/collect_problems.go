@@ -62,7 +62,7 @@ func (c *collector) addVMs(r history.Record) {
 // reportsVMsDown reports whether a note says that VMs of a node are down. That note also explains the loss of the node.
 func (c *collector) reportsVMsDown(node core.NodeName) bool {
 	for key, p := range c.problems {
-		isAboutItsVMs := key.kind == core.EventGuests && key.node == node
+		isAboutItsVMs := key.kind == core.EventVMs && key.node == node
 		if isAboutItsVMs && p.newest.What == history.VMsStillDown && !c.hasReceived(p.newest) {
 			_, hasCard := c.write.cardOfVMs(node)
 			return hasCard

@@ -40,7 +40,7 @@ func (g *grouping) addSingle(r history.Record) {
 	switch r.Kind {
 	case core.EventRequest:
 		g.addRequest(r)
-	case core.EventGuests:
+	case core.EventVMs:
 		g.addVMs(r)
 	case core.EventCrash:
 		g.begin(IncidentWarning, r.Summary, r).addLine(r, w.sentence(r))
@@ -245,7 +245,7 @@ func (g *grouping) markUnresolved() {
 			continue
 		}
 		delete(g.lostVMs, key)
-		if _, hasCard := g.write.status().Card(status.CardID(status.KindGuests, r.Node)); !hasCard {
+		if _, hasCard := g.write.status().Card(status.CardID(status.KindVMs, r.Node)); !hasCard {
 			continue
 		}
 		lost.down.What, lost.down.Open = lost.restOf(r.Node), true

@@ -106,8 +106,8 @@ func TestDecisionsAboutJobsIgnoreWording(t *testing.T) {
 		{Kind: core.EventVolume, Service: "one", Reason: drill + "failed: no answer"},
 		{Kind: core.EventVolume, Service: "one", Reason: drill + "passed with the backup of 2026-01-01T03:00:00Z"},
 		{Kind: core.EventPower, Node: "n3", Reason: "n3 is down: it has not come back after its sleep on battery"},
-		{Kind: core.EventGuests, Node: "n1", Reason: "1 VM of n1 waits for capacity. db: no host fits"},
-		{Kind: core.EventGuests, Node: "n1", Reason: "1 VM of n1 runs again on n2 after 9 s"},
+		{Kind: core.EventVMs, Node: "n1", Reason: "1 VM of n1 waits for capacity. db: no host fits"},
+		{Kind: core.EventVMs, Node: "n1", Reason: "1 VM of n1 runs again on n2 after 9 s"},
 	} {
 		s.NextID++
 		e.ID = s.NextID

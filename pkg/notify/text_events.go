@@ -52,7 +52,7 @@ func (w *writer) cardOfVMs(host core.NodeName) (status.Card, bool) {
 	if len(w.features) == 0 {
 		return status.Card{}, false
 	}
-	return w.status().Card(status.CardID(status.KindGuests, host))
+	return w.status().Card(status.CardID(status.KindVMs, host))
 }
 
 // useCardOfVMs gives a note about VMs that are down the words and the advice of the status.

@@ -307,8 +307,8 @@ func TestFailedFenceIsNotReportedAfterItsProof(t *testing.T) {
 }
 
 func TestUnknownEventAboutVMsResolvesNothing(t *testing.T) {
-	down := core.Event{Kind: core.EventGuests, Node: "n1", Reason: "1 VM of n1 waits for capacity. db: no host fits"}
-	unknown := core.Event{Kind: core.EventGuests, Node: "n1", Reason: "in the words of a later version"}
+	down := core.Event{Kind: core.EventVMs, Node: "n1", Reason: "1 VM of n1 waits for capacity. db: no host fits"}
+	unknown := core.Event{Kind: core.EventVMs, Node: "n1", Reason: "in the words of a later version"}
 	if m, _ := nextOf(stateWith(down, unknown), notify.Delivery{Event: 1}); m.Ends || m.Title != "garage: Check the VMs of n1" {
 		t.Errorf("%+v", m)
 	}

@@ -9,34 +9,24 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// MethodGuests makes OpenNebula migrate the VMs of a node to other hosts: Guests → Progress lines → GuestsMoved.
-const MethodGuests = "opennebula-guests"
+// MethodMoveVMs makes OpenNebula migrate the VMs of a node to other hosts: MoveRequest → Progress lines → VMsMoved.
+const MethodMoveVMs = "opennebula-guests"
 
-// Guests names the node whose VMs have to leave it.
-type Guests struct {
-	Node core.NodeName
-	For  time.Duration // timeout
-	// Except lists VMs that stay on the node. A holder below level 16 ignores it. It is a pointer because
-	// a slice would keep other programs from comparing Guests with ==.
-	Except *[]int `json:",omitempty"`
+// MoveRequest names the node whose VMs have to leave it.
+type MoveRequest struct {
+	Node   core.NodeName
+	For    time.Duration // timeout
+	Except []int         `json:",omitempty"` // VMs that stay on the node
 }
 
-// Excepted returns the VMs that stay on the node.
-func (g Guests) Excepted() []int {
-	if g.Except == nil {
-		return nil
-	}
-	return *g.Except
-}
-
-// GuestsMoved is the response to Guests.
-type GuestsMoved struct {
+// VMsMoved is the response to MoveRequest.
+type VMsMoved struct {
 	Moved int
-	Left  []GuestLeft // those that could not be migrated
+	Left  []VMLeft // those that could not be migrated
 }
 
-// GuestLeft is a VM that stays on its node.
-type GuestLeft struct {
+// VMLeft is a VM that stays on its node.
+type VMLeft struct {
 	VM     int
 	Name   string
 	State  string
@@ -45,8 +35,8 @@ type GuestLeft struct {
 	Service core.ServiceName `json:",omitempty"`
 }
 
-// GuestsLeftText writes which VMs stay on a node, and why.
-func GuestsLeftText(w io.Writer, left []GuestLeft, style terminal.Style) error {
+// VMsLeftText writes which VMs stay on a node, and why.
+func VMsLeftText(w io.Writer, left []VMLeft, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	for _, g := range left {
 		what := "is not migrated yet"

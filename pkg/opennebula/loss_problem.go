@@ -44,7 +44,7 @@ func (h LostHost) explainsAbsence() bool {
 }
 
 func (h LostHost) newFinding() status.Finding {
-	return status.Finding{Kind: status.KindGuests, Subject: status.AboutHost(h.Name), Mutable: true}
+	return status.Finding{Kind: status.KindVMs, Subject: status.AboutHost(h.Name), Mutable: true}
 }
 
 // downProblem returns the finding for the VMs that do not run again yet.

@@ -141,7 +141,7 @@ func printLosses(p *terminal.Printer, s status.Status) {
 	p.Paragraph(&lines)
 }
 
-var guestsDown = status.Metric{
+var vmsDown = status.Metric{
 	Name: "guests_down", Help: "Virtual machines of a lost node or host that do not run again yet. Missing once the host is in use and none of them is down.", Labels: []string{"service", "host"},
 	Collect: func(_ api.Snapshot, s status.Status, gauge status.Gauge) {
 		for _, h := range LostHosts.Of(s.Extra) {

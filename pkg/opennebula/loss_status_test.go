@@ -92,7 +92,7 @@ func TestRemainingVMOutlastsItsLoss(t *testing.T) {
 		t.Errorf("%+v", lost)
 	}
 	down := -1.0
-	guestsDown.Collect(api.Snapshot{}, st, func(value float64, _ ...string) { down = value })
+	vmsDown.Collect(api.Snapshot{}, st, func(value float64, _ ...string) { down = value })
 	isMutable := slices.ContainsFunc(st.Problems, func(p status.Problem) bool { return p.Kind == "guests" && p.Mutable })
 	if down != 1 || !isMutable {
 		t.Errorf("the metric is %v, and the problem can be muted: %t", down, isMutable)
@@ -158,7 +158,7 @@ func TestLossWithoutAnEffectIsNotListed(t *testing.T) {
 
 func TestMetricIsMissingOnceTheLossIsOver(t *testing.T) {
 	status := statusOfLoss(t, Loss{Down: 1, Running: map[string][]int{"n2": {8}}}, 0)
-	guestsDown.Collect(api.Snapshot{}, status, func(value float64, labels ...string) { t.Errorf("%q: %v", labels, value) })
+	vmsDown.Collect(api.Snapshot{}, status, func(value float64, labels ...string) { t.Errorf("%q: %v", labels, value) })
 }
 
 func TestIncompleteListCoversOnlyTheVMsBeyondItsEnd(t *testing.T) {

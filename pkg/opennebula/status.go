@@ -27,7 +27,7 @@ const (
 // Status is this feature's part of a status.
 var Status = status.Feature{
 	Fields: []status.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []status.Member{Forecasts},
-	Describe: describe, Problems: problems, Print: printLosses, Metrics: []status.Metric{guestsDown},
+	Describe: describe, Problems: problems, Print: printLosses, Metrics: []status.Metric{vmsDown},
 	Alerts: []status.Alert{DriverAlert, MonitoringAlert, crashAlert},
 }
 

@@ -101,17 +101,17 @@ func (s Stopped) Starting() []int {
 // SortedSet returns the IDs in order, each one once.
 func SortedSet(vms []int) []int { return slices.Compact(slices.Sorted(slices.Values(vms))) }
 
-// MethodStopGuests makes one round of a shutdown of VMs: StopGuests → Stopping. It adds the VMs to StoppedVMs, sends the
+// MethodStopVMs makes one round of a shutdown of VMs: StopVMs → Stopping. It adds the VMs to StoppedVMs, sends the
 // requests that are due, and does not wait for the guests. It needs core.LevelStoppedVMs.
-const MethodStopGuests = "opennebula-stop-guests"
+const MethodStopVMs = "opennebula-stop-guests"
 
-// StopGuests is the request for one round.
-type StopGuests struct {
+// StopVMs is the request for one round.
+type StopVMs struct {
 	Began core.Time // identifies the shutdown that the round belongs to
 	// Hard means that the guests' time to shut down has expired. The VMs that have ignored the request are powered off.
 	Hard  bool
 	Shed  *Shed      // nil: all VMs
-	Basis RowVersion // see SwitchGuests
+	Basis RowVersion // see SwitchVMs
 }
 
 // Shed selects the VMs that are shut down to save a battery.

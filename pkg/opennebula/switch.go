@@ -2,12 +2,12 @@ package opennebula
 
 import "github.com/keepone-ha/keepone/pkg/core"
 
-// MethodSwitchGuests powers the VMs of a front-end off or on, for a shutdown of the whole cluster: SwitchGuests → the IDs of
+// MethodSwitchVMs powers the VMs of a front-end off or on, for a shutdown of the whole cluster: SwitchVMs → the IDs of
 // the VMs that are not yet in the wanted state. It sends the commands that are due, and does not wait for them.
-const MethodSwitchGuests = "opennebula-switch-guests"
+const MethodSwitchVMs = "opennebula-switch-guests"
 
-// SwitchGuests is one round of commands.
-type SwitchGuests struct {
+// SwitchVMs is one round of commands.
+type SwitchVMs struct {
 	Service core.ServiceName
 	Action  string // one of the following
 	VMs     []int
@@ -28,7 +28,7 @@ func (r RowVersion) IsOutdated(s *core.State) bool {
 	return s.Rows(r.Table)[r.Key].Version > r.Version
 }
 
-// The actions of SwitchGuests. All but the lists are those of OpenNebula.
+// The actions of SwitchVMs. All but the lists are those of OpenNebula.
 const (
 	// ListLocked changes nothing, and returns those of the VMs whose lock refuses the other actions. A holder of an older
 	// version returns none.

@@ -37,8 +37,8 @@ func TestStuckVMIsToldFromOneThatIsStillMigrating(t *testing.T) {
 		"":             "VM db (7, RUNNING) is not migrated yet",
 		"it is locked": "VM db (7, RUNNING) stays: it is locked",
 	} {
-		left := []GuestLeft{{VM: 7, Name: "db", State: "RUNNING", Reason: reason}}
-		if got := written(t, func(w io.Writer) error { return GuestsLeftText(w, left, terminal.Style{}) }); !strings.Contains(got, want) {
+		left := []VMLeft{{VM: 7, Name: "db", State: "RUNNING", Reason: reason}}
+		if got := written(t, func(w io.Writer) error { return VMsLeftText(w, left, terminal.Style{}) }); !strings.Contains(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -92,13 +92,13 @@ const (
 	StepWake   Step = "wake"
 
 	StepHold         Step = "hold"
-	StepStopGuests   Step = "stop-guests"
+	StepStopVMs      Step = "stop-guests"
 	StepStopServices Step = "stop-services"
 	StepOff          Step = "off"
 	StepCharge       Step = "charge"
 	StepCeph         Step = "ceph"
 	StepServices     Step = "start-services"
-	StepStartGuests  Step = "start-guests"
+	StepStartVMs     Step = "start-guests"
 )
 
 // Shutdown stops the whole cluster, and starts it again. Its lists contain only what keepone has changed, so that it
@@ -146,7 +146,7 @@ var shutdownSteps = map[Step]struct {
 	doing string
 }{
 	StepHold:         {true, "suspending failover and fencing"},
-	StepStopGuests:   {true, "shutting down the virtual machines"},
+	StepStopVMs:      {true, "shutting down the virtual machines"},
 	StepStopServices: {true, "stopping the services"},
 	StepFlag:         {true, "setting noout for Ceph's OSDs"},
 	StepOff:          {true, "powering off the nodes"},
@@ -154,7 +154,7 @@ var shutdownSteps = map[Step]struct {
 	StepWake:         {false, "powering on the nodes"},
 	StepCeph:         {false, "waiting for Ceph"},
 	StepServices:     {false, "starting the services"},
-	StepStartGuests:  {false, "starting the virtual machines"},
+	StepStartVMs:     {false, "starting the virtual machines"},
 }
 
 // Stops reports whether the cluster is shutting down. o may be nil.

@@ -54,11 +54,11 @@ type ResumeRoll struct {
 // Step is one step of a plan. State stores the names.
 type Step string
 
-// The steps with which a node leaves, and comes back. With UnmovableStop a roll also has StepStopGuests and StepStartGuests.
+// The steps with which a node leaves, and comes back. With UnmovableStop a roll also has StepStopVMs and StepStartVMs.
 const (
 	StepCheck   Step = "check"
 	StepFlag    Step = "noout"
-	StepGuests  Step = "guests"
+	StepMoveVMs Step = "guests"
 	StepDrain   Step = "drain"
 	StepCommand Step = "command"
 	StepReboot  Step = "reboot"

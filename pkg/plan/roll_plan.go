@@ -93,7 +93,7 @@ func printOrder(p *terminal.Printer, r Roll) {
 		p.Wrap("", "", "The order is "+strings.Join(nodeStrings(nodes), ", ")+".", 0)
 		return
 	}
-	steps := []Step{StepCheck, StepFlag, StepGuests, StepDrain, StepCommand, StepReboot, StepWait, StepUndrain}
+	steps := []Step{StepCheck, StepFlag, StepMoveVMs, StepDrain, StepCommand, StepReboot, StepWait, StepUndrain}
 	if len(r.Command) == 0 {
 		steps = slices.DeleteFunc(steps, func(s Step) bool { return s == StepCommand })
 	}

@@ -51,19 +51,19 @@ func (r StartRoll) What() string {
 
 // stepTexts describes each step of an Evacuation.
 var stepTexts = map[Step]string{
-	StepCheck:       "checking whether %s may leave",
-	StepFlag:        "setting noout for the OSDs of %s",
-	StepGuests:      "migrating the virtual machines off %s",
-	StepDrain:       "%s is being drained",
-	StepStopGuests:  "shutting down the VMs that can't leave %s",
-	StepCommand:     "running the command on %s",
-	StepReboot:      "%s is rebooting",
-	StepWait:        "waiting until %s has recovered",
-	StepUndrain:     "undraining %s",
-	StepStartGuests: "starting the VMs of %s again",
-	StepOff:         "%s is powering off",
-	StepAsleep:      "%s is powered off",
-	StepWake:        "%s is being powered on",
+	StepCheck:    "checking whether %s may leave",
+	StepFlag:     "setting noout for the OSDs of %s",
+	StepMoveVMs:  "migrating the virtual machines off %s",
+	StepDrain:    "%s is being drained",
+	StepStopVMs:  "shutting down the VMs that can't leave %s",
+	StepCommand:  "running the command on %s",
+	StepReboot:   "%s is rebooting",
+	StepWait:     "waiting until %s has recovered",
+	StepUndrain:  "undraining %s",
+	StepStartVMs: "starting the VMs of %s again",
+	StepOff:      "%s is powering off",
+	StepAsleep:   "%s is powered off",
+	StepWake:     "%s is being powered on",
 }
 
 // Doing describes the node's current step.

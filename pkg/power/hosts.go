@@ -45,7 +45,7 @@ func (s *Controller) wakeHosts(ctx context.Context, p poll) {
 
 // finishStart is the step start-guests.
 func (s *Controller) finishStart(ctx context.Context, p poll) step.Result {
-	result := s.startGuests(ctx, p)
+	result := s.startVMs(ctx, p)
 	if hosts := p.shutdown.Hosts; result.IsDone() && len(hosts) > 0 && p.elapsed < hostsTimeout {
 		return step.Wait("%s is being powered on", hosts[0])
 	}

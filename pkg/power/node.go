@@ -41,7 +41,7 @@ type node struct {
 
 	off        offState
 	wake       wakeState
-	unrecorded map[core.ServiceName]unrecordedGuests
+	unrecorded map[core.ServiceName]unrecordedVMs
 }
 
 // Wake reads the UPSes, and does what this node has to do without a quorum, until ctx is done.
@@ -150,7 +150,7 @@ func (n *node) updateRecord(ctx context.Context, state *core.State) bool {
 // followLeader tells the leader what only this node knows, and lets this node go to sleep.
 func (n *node) followLeader(ctx context.Context, state *core.State) {
 	n.publishStart(nil)
-	n.recordGuests(ctx, state)
+	n.recordVMs(ctx, state)
 	n.shareCycles(ctx, state)
 	row := plan.CurrentPower(state)
 	o := row.Order

@@ -41,7 +41,7 @@ type site struct {
 	deadBMCs   []core.NodeName
 	rejecting  core.NodeName // it runs, and does not accept a as a member
 	commandEnd time.Time     // of a roll on this node
-	guests     *ownGuests    // nil: the node has no libvirt
+	vms        *ownVMs       // nil: the node has no libvirt
 	done       []string
 }
 
@@ -149,8 +149,8 @@ func (s *site) start(boot core.BootID) {
 			return true, nil
 		},
 	})
-	if s.guests != nil {
-		s.controller.Hypervisor = s.guests.run
+	if s.vms != nil {
+		s.controller.Hypervisor = s.vms.run
 	}
 	server.Go(s.controller.Wake)
 	s.stop = func() {
@@ -288,18 +288,18 @@ func TestPowerOnKeepsTheLastNodeOn(t *testing.T) {
 	})
 }
 
-func TestNodeStaysOnIfTheStartBeginsWhileItsGuestsStop(t *testing.T) {
+func TestNodeStaysOnIfTheStartBeginsWhileItsVMsStop(t *testing.T) {
 	for name, by := range map[string]string{"low battery": "", "keepone power off": "root"} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := running(t, func(s *site) { s.guests = &ownGuests{other: "accepted"} })
+				s := running(t, func(s *site) { s.vms = &ownVMs{other: "accepted"} })
 				s.report(lowBattery(10), lowBattery(10))
 				row := lastStep(by, "a")
 				s.put(row)
-				s.after(lastGuestsTimeout / 2)
+				s.after(lastVMsTimeout / 2)
 				row.Order.Step = plan.StepWake
 				s.put(row)
-				s.after(lastGuestsTimeout)
+				s.after(lastVMsTimeout)
 				if _, isListed := s.row().Order.Off["a"]; isListed {
 					t.Error("the start waits for a boot of this node")
 				}
@@ -308,15 +308,15 @@ func TestNodeStaysOnIfTheStartBeginsWhileItsGuestsStop(t *testing.T) {
 	}
 }
 
-func TestChangeOfATableDoesNotRepeatTheWaitForGuests(t *testing.T) {
+func TestChangeOfATableDoesNotRepeatTheWaitForVMs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := running(t, func(s *site) { s.guests = &ownGuests{other: "accepted"} })
+		s := running(t, func(s *site) { s.vms = &ownVMs{other: "accepted"} })
 		row := lastStep("root", "a")
 		s.put(row)
-		s.after(lastGuestsTimeout / 2)
+		s.after(lastVMsTimeout / 2)
 		row.Order.Notes = []string{"something else has changed"}
 		s.put(row)
-		s.after(lastGuestsTimeout, "off")
+		s.after(lastVMsTimeout, "off")
 	})
 }
 

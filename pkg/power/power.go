@@ -8,7 +8,7 @@
 //   - Wake does what a node has to do without a quorum. It keeps the boot record (bootrecord.go), switches this node off
 //     (poweroff.go), and switches the other nodes on (wake.go).
 //
-// To follow a shutdown, read decide in leader.go, the table shutdownSteps in steps.go, its steps in guests.go and shutdown.go,
+// To follow a shutdown, read decide in leader.go, the table shutdownSteps in steps.go, its steps in vms.go and shutdown.go,
 // and then poweroff.go.
 package power
 
@@ -91,7 +91,7 @@ func (s *Controller) Handle() {
 
 // Loops returns the loops that run once State is current. Wake runs from the start.
 func (s *Controller) Loops() []func(context.Context) {
-	return []func(context.Context){s.While(hasWork, s.lead), s.While(hasGuestsToShed, s.shedGuests), s.While(hasAbandonedUpgrade, s.forgetUpgrades)}
+	return []func(context.Context){s.While(hasWork, s.lead), s.While(hasVMsToShed, s.shedVMs), s.While(hasAbandonedUpgrade, s.forgetUpgrades)}
 }
 
 // hasWork reports whether the leader has something to do. The row may outlast [power].

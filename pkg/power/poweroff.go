@@ -18,8 +18,8 @@ const (
 	followTimeout = time.Minute
 	// leaderTimeout is how long a daemon that has started or resumed in this step waits for the leader's State.
 	leaderTimeout = 15 * time.Second
-	// repeatedGuestsTimeout is enough for a shutdown request to a VM that has started since the first round.
-	repeatedGuestsTimeout = 3 * time.Second
+	// repeatedVMsTimeout is enough for a shutdown request to a VM that has started since the first round.
+	repeatedVMsTimeout = 3 * time.Second
 	// commandTimeout is how long a node waits for the command of a roll, including the wait for its VMs. It races the
 	// battery, and followTimeout, after which the last node has the outlets cut.
 	commandTimeout = 45 * time.Second
@@ -29,8 +29,8 @@ const (
 type offState struct {
 	began time.Time
 	stays bool
-	// hasAwaitedGuests means that the node's VMs have had their time to shut down.
-	hasAwaitedGuests bool
+	// hasAwaitedVMs means that the node's VMs have had their time to shut down.
+	hasAwaitedVMs bool
 }
 
 // takeTurn powers this node off when it is its turn, or lets it stay on.
@@ -98,7 +98,7 @@ func (n *node) laterNodes(view core.View, shutdown *shutdownRecord) []core.NodeN
 
 // switchOffForOperator powers this node off, unless the start has begun while its VMs were shutting down.
 func (n *node) switchOffForOperator(ctx context.Context, state *core.State) {
-	n.awaitOwnGuests(ctx, state)
+	n.awaitOwnVMs(ctx, state)
 	if !n.isOverruled(state) {
 		n.shutDownMachine(ctx)
 	}
@@ -111,7 +111,7 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 		n.stayOn("it has mains power")
 		return
 	}
-	n.awaitOwnGuests(ctx, state) // before the delay of the UPS begins
+	n.awaitOwnVMs(ctx, state) // before the delay of the UPS begins
 	if n.isOverruled(state) || n.isUnsureOfLast(state, record.Shutdown) {
 		return
 	}
@@ -122,16 +122,16 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 	n.shutDownMachine(ctx)
 }
 
-// awaitOwnGuests shuts down the VMs of this node. Only the first round waits for long, because a guest that ignores the
+// awaitOwnVMs shuts down the VMs of this node. Only the first round waits for long, because a guest that ignores the
 // request would delay each round.
-func (n *node) awaitOwnGuests(ctx context.Context, state *core.State) {
-	if n.off.hasAwaitedGuests {
+func (n *node) awaitOwnVMs(ctx context.Context, state *core.State) {
+	if n.off.hasAwaitedVMs {
 		var cancel context.CancelFunc
-		ctx, cancel = clock.WithTimeout(ctx, repeatedGuestsTimeout)
+		ctx, cancel = clock.WithTimeout(ctx, repeatedVMsTimeout)
 		defer cancel()
 	}
 	n.finishOwnWork(ctx, state)
-	n.off.hasAwaitedGuests = true
+	n.off.hasAwaitedVMs = true
 	n.polled = clock.Now(ctx) // that wait does not count as a pause
 }
 
@@ -139,7 +139,7 @@ func (n *node) awaitOwnGuests(ctx context.Context, state *core.State) {
 // new kernel and its initrd may not boot again (I9).
 func (n *node) finishOwnWork(ctx context.Context, state *core.State) {
 	began := clock.Now(ctx)
-	n.rememberGuests(state, n.stopOwnGuests(ctx))
+	n.rememberVMs(state, n.stopOwnVMs(ctx))
 	if !n.RunsCommand() {
 		return
 	}

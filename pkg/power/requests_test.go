@@ -56,7 +56,7 @@ func TestPowerOnWithALeader(t *testing.T) {
 	}{
 		"the cluster runs": {func(*leader) {}, "The cluster is not stopped: nothing to do", "", ""},
 		"it is shutting down": {func(l *leader) {
-			l.row.Order = &plan.Shutdown{Step: plan.StepStopGuests}
+			l.row.Order = &plan.Shutdown{Step: plan.StepStopVMs}
 			l.supply(plan.Low, time.Minute, "a")
 		}, starts + ". A UPS reports no mains…", "charge", ""},
 		"it is starting":      {func(l *leader) { l.row.Order = &plan.Shutdown{Step: plan.StepCeph} }, starts, "ceph", ""},

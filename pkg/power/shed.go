@@ -175,7 +175,7 @@ func isMember(p poll, name core.NodeName) bool {
 // sleepStep polls the step of one node, and may begin its next step. It is done after the last step.
 func (s *Controller) sleepStep(ctx context.Context, p poll, a *plan.Evacuation) step.Result {
 	switch a.Step {
-	case plan.StepFlag, plan.StepGuests, plan.StepDrain:
+	case plan.StepFlag, plan.StepMoveVMs, plan.StepDrain:
 		return s.leave(ctx, p, a)
 	case plan.StepOff:
 		isOff := p.state.Nodes[a.Node].BootID != a.Boot || p.view.Nodes[a.Node].Live == core.LiveDown

@@ -134,12 +134,12 @@ func TestWhenOneLowBatteryStopsTheCluster(t *testing.T) {
 	}{
 		"its node can sleep":        {func(*leader) {}, false},
 		"maintenance mode is on":    {func(l *leader) { l.maintain("root", time.Hour) }, true},
-		"it leaves already":         {func(l *leader) { l.sleeps(plan.StepGuests); l.maintain("root", time.Hour) }, false},
-		"its step has lasted":       {func(l *leader) { l.sleeps(plan.StepGuests); l.Pass(lowBatteryLeaveTimeout) }, false},
-		"its step lasts too long":   {func(l *leader) { l.sleeps(plan.StepGuests); l.Pass(lowBatteryLeaveTimeout + 1) }, true},
+		"it leaves already":         {func(l *leader) { l.sleeps(plan.StepMoveVMs); l.maintain("root", time.Hour) }, false},
+		"its step has lasted":       {func(l *leader) { l.sleeps(plan.StepMoveVMs); l.Pass(lowBatteryLeaveTimeout) }, false},
+		"its step lasts too long":   {func(l *leader) { l.sleeps(plan.StepMoveVMs); l.Pass(lowBatteryLeaveTimeout + 1) }, true},
 		"it has given up its sleep": {func(l *leader) { l.sleeps(plan.StepWake); l.returns() }, true},
 		"another node sleeps": {func(l *leader) {
-			l.row.Asleep = []plan.Evacuation{{Node: "a", Step: plan.StepGuests, Since: l.At}}
+			l.row.Asleep = []plan.Evacuation{{Node: "a", Step: plan.StepMoveVMs, Since: l.At}}
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -160,7 +160,7 @@ func TestStepsOfASleep(t *testing.T) {
 		delete(l.lost, "c")
 		l.SetState("c", core.NodeOnline)
 	}
-	starts := func(l *leader) { l.row.Order = &plan.Shutdown{Step: plan.StepStartGuests, Since: l.At} }
+	starts := func(l *leader) { l.row.Order = &plan.Shutdown{Step: plan.StepStartVMs, Since: l.At} }
 	upgrades := func(l *leader) {
 		l.Has.Operations = []core.Operation{{Kind: core.OperationUpgrade, Service: "one", Node: "c", Token: "token", By: "ann", BootID: "c1", Renewed: l.At}}
 	}
@@ -170,8 +170,8 @@ func TestStepsOfASleep(t *testing.T) {
 		want, log string
 	}{
 		"noout":                {plan.StepFlag, nothing, "c guests", "noout c"},
-		"a VM is slow":         {plan.StepGuests, func(l *leader) { l.VMs = []*plantest.VM{{Node: "c", Slow: true}} }, "c guests: 1 is left, vm0", ""},
-		"the VMs have left":    {plan.StepGuests, func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, "c drain", ""},
+		"a VM is slow":         {plan.StepMoveVMs, func(l *leader) { l.VMs = []*plantest.VM{{Node: "c", Slow: true}} }, "c guests: 1 is left, vm0", ""},
+		"the VMs have left":    {plan.StepMoveVMs, func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, "c drain", ""},
 		"drain":                {plan.StepDrain, nothing, "c off", "drain c"},
 		"Ceph needs it now":    {plan.StepDrain, func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, "c drain: too few copies", "drain c"},
 		"it runs an upgrade":   {plan.StepDrain, upgrades, "c drain: one is being upgraded, requested by ann", "drain c"},

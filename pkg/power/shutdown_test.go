@@ -45,7 +45,7 @@ func TestOneOfTwoUPSesTakesTheShutdownBack(t *testing.T) {
 	s, r := newSite(t), newRack("left", "right")
 	r.reports["left"], r.reports["right"] = lowBattery(10), lowBattery(10)
 	r.run(10)
-	r.row.Order = &plan.Shutdown{Step: plan.StepStopGuests}
+	r.row.Order = &plan.Shutdown{Step: plan.StepStopVMs}
 	r.reports["left"] = mains(10)
 	r.run(1)
 	state := s.State()

@@ -42,7 +42,7 @@ type shutdownStep struct {
 // leads from the steps of the shutdown to charge. A low battery leads from the steps of the start to hold.
 var shutdownSteps = []shutdownStep{
 	{plan.StepHold, fixed(holdTimeout), (*Controller).hold},
-	{plan.StepStopGuests, stopGuestsTimeout, (*Controller).stopGuests},
+	{plan.StepStopVMs, stopVMsTimeout, (*Controller).stopVMs},
 	{plan.StepStopServices, stopServicesTimeout, (*Controller).stopServices},
 	{plan.StepFlag, fixed(flagTimeout), (*Controller).setNoOut},
 	{plan.StepOff, fixed(offTimeout), (*Controller).awaitNodesOff},
@@ -51,7 +51,7 @@ var shutdownSteps = []shutdownStep{
 	{plan.StepWake, fixed(wakeTimeout), (*Controller).wakeNodes},
 	{plan.StepCeph, fixed(cephTimeout), (*Controller).awaitCeph},
 	{plan.StepServices, fixed(startTimeout), (*Controller).startServices},
-	{plan.StepStartGuests, fixed(startTimeout), (*Controller).finishStart},
+	{plan.StepStartVMs, fixed(startTimeout), (*Controller).finishStart},
 }
 
 func fixed(timeout time.Duration) func(*core.State) time.Duration {
@@ -155,12 +155,12 @@ func report(o *plan.Shutdown, down string, wall time.Time) core.Event {
 	}
 	duration := terminal.Duration(wall.Sub(o.Began).Seconds())
 	sentences := []string{fmt.Sprintf("%s for %s, from %s", stopped, duration, o.Began.Local().Format("2 Jan 15:04 MST"))}
-	guests := 0
+	vms := 0
 	for _, ids := range o.Guests {
-		guests += len(ids)
+		vms += len(ids)
 	}
-	if guests > 0 {
-		sentences = append(sentences, fmt.Sprintf("Virtual machines that keepone had stopped: %d", guests))
+	if vms > 0 {
+		sentences = append(sentences, fmt.Sprintf("Virtual machines that keepone had stopped: %d", vms))
 	}
 	e := history.New(history.ShutdownFinished, headline, strings.Join(append(sentences, o.Notes...), ". "))
 	e.Facts.Incomplete = down != ""

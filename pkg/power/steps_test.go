@@ -414,7 +414,7 @@ func TestPausedStepDoesNotTimeOut(t *testing.T) {
 // Only an outage is a time without service that the history counts.
 func TestEndOfTheStart(t *testing.T) {
 	for _, by := range []string{"", "root"} {
-		l := atStep(t, plan.StepStartGuests)
+		l := atStep(t, plan.StepStartVMs)
 		l.row.Order.By = by
 		l.round()
 		l.want("the event", l.event.Reason, "the cluster is running again…")

@@ -5,7 +5,7 @@
 //	steps.go     the table of steps
 //	lead.go      one poll of the leader: timeouts, and the next step
 //	checks.go    whether a node may leave; baseline.go compares the cluster with its state before the roll
-//	guests.go    the VMs that can't migrate; handover.go passes on those that the roll can't start again
+//	vms.go    the VMs that can't migrate; handover.go passes on those that the roll can't start again
 //	turn.go      the node's own part; command.go runs the command, and kernel.go notices a new kernel
 //	giveback.go  a service needs the drained node
 //	resume.go    after a halt

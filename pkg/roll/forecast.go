@@ -48,11 +48,11 @@ func (c *Controller) forecast(ctx context.Context, now observation, ask plan.Sta
 	return f
 }
 
-// olderNodes returns the nodes below guestsLevel. The leader reports nothing to itself, and may be missing.
+// olderNodes returns the nodes below vmsLevel. The leader reports nothing to itself, and may be missing.
 func olderNodes(view core.View, nodes []core.NodeName) []string {
 	var older []string
 	for _, name := range nodes {
-		if report := view.Nodes[name].Report; report != nil && report.Level < guestsLevel {
+		if report := view.Nodes[name].Report; report != nil && report.Level < vmsLevel {
 			older = append(older, string(name))
 		}
 	}

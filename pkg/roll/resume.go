@@ -34,7 +34,7 @@ func (c *Controller) resumeRoll(ctx context.Context, caller requests.Caller, ask
 			return e
 		}
 		r.Before = accepted
-		if r.Step == plan.StepStartGuests {
+		if r.Step == plan.StepStartVMs {
 			e.Reason += fmt.Sprintf(", without a start of %s", plan.VMsText(r.StoppedIDs()))
 			r.StoppedVMs = nil
 		}
@@ -47,7 +47,7 @@ func (c *Controller) resumeRoll(ctx context.Context, caller requests.Caller, ask
 func rewind(r *plan.Roll, node core.Node) {
 	hasRebooted := node.BootID != r.Boot
 	switch r.Step {
-	case plan.StepDrain, plan.StepStopGuests:
+	case plan.StepDrain, plan.StepStopVMs:
 	case plan.StepCommand:
 		hasSucceeded := r.Result != nil && r.Result.Failure == ""
 		needsReboot := hasSucceeded && !hasRebooted && (r.Reboot || r.Result.RebootRequired)
@@ -70,7 +70,7 @@ func rewind(r *plan.Roll, node core.Node) {
 		return
 	}
 	r.Touched = r.Touched || r.Begun || r.CommandDone
-	r.Step = plan.StepGuests
+	r.Step = plan.StepMoveVMs
 	r.Begun = false
 	r.Result = nil
 }

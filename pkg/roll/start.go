@@ -24,8 +24,8 @@ const (
 	longestStep      = 24 * time.Hour
 	// reportsTimeout is how long a request waits for an election, or for the reports of a busy node.
 	reportsTimeout = 20 * time.Second
-	// guestsLevel is the level of the versions that check for VMs, and know plan.Roll.StoppedVMs.
-	guestsLevel = 16
+	// vmsLevel is the level of the versions that check for VMs, and know plan.Roll.StoppedVMs.
+	vmsLevel = 16
 )
 
 // startRoll plans a roll, and starts it unless it is a dry run.
@@ -83,7 +83,7 @@ func (c *Controller) plan(ctx context.Context, ask plan.StartRoll) (plan.Roll, e
 	if err := step.RefuseDuringRoll(&state); err != nil {
 		return plan.Roll{}, err
 	}
-	if ask.Unmovable == plan.UnmovableStop && state.Level < guestsLevel {
+	if ask.Unmovable == plan.UnmovableStop && state.Level < vmsLevel {
 		return plan.Roll{}, rpc.Refuse("can't start a roll with --unmovable stop: %v", core.ErrLevel)
 	}
 	now, err := c.awaitReports(ctx)

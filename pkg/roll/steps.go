@@ -27,14 +27,14 @@ func steps() []stepSpec {
 	return []stepSpec{
 		{plan.StepCheck, checkTimeout, (*poll).check, nil},
 		{plan.StepFlag, checkTimeout, (*poll).setNoOut, nil},
-		{plan.StepGuests, waitTimeout, (*poll).migrateGuests, nil},
+		{plan.StepMoveVMs, waitTimeout, (*poll).migrateVMs, nil},
 		{plan.StepDrain, waitTimeout, (*poll).drain, nil},
-		{plan.StepStopGuests, waitTimeout, (*poll).stopGuests, (*poll).stopsUnmovable},
+		{plan.StepStopVMs, waitTimeout, (*poll).stopVMs, (*poll).stopsUnmovable},
 		{plan.StepCommand, commandTimeout, (*poll).followCommand, (*poll).needsCommand},
 		{plan.StepReboot, waitTimeout, (*poll).followReboot, (*poll).needsReboot},
 		{plan.StepWait, waitTimeout, (*poll).awaitRecovery, nil},
 		{plan.StepUndrain, waitTimeout, (*poll).undrain, nil},
-		{plan.StepStartGuests, waitTimeout, (*poll).startGuests, (*poll).hasStoppedVMs},
+		{plan.StepStartVMs, waitTimeout, (*poll).startVMs, (*poll).hasStoppedVMs},
 	}
 }
 
@@ -89,7 +89,7 @@ func (p *poll) setNoOut(ctx context.Context) step.Result {
 	return p.leave(ctx)
 }
 
-func (p *poll) migrateGuests(ctx context.Context) step.Result {
+func (p *poll) migrateVMs(ctx context.Context) step.Result {
 	if result := noObstacle(p.state); !result.IsDone() {
 		return result
 	}

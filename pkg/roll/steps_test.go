@@ -86,7 +86,7 @@ func TestNoNodeLeavesDuringAHazard(t *testing.T) {
 			cause(w)
 			w.refuses(reboot, reason)
 		})
-		for _, step := range []plan.Step{plan.StepCheck, plan.StepDrain, plan.StepStopGuests} {
+		for _, step := range []plan.Step{plan.StepCheck, plan.StepDrain, plan.StepStopVMs} {
 			inWorld(t, string(step)+"/"+reason, func(w *world) {
 				w.addVM(plantest.VM{Node: "a", Unmovable: "PCI"})
 				w.start(with(reboot, plan.UnmovableStop))
@@ -164,7 +164,7 @@ func TestNodeChecksAgainBeforeItBegins(t *testing.T) {
 }
 
 func TestObstaclePausesTheEvacuation(t *testing.T) {
-	for step, log := range map[plan.Step]string{plan.StepFlag: "", plan.StepGuests: "noout a", plan.StepDrain: "noout a, migrate vm0"} {
+	for step, log := range map[plan.Step]string{plan.StepFlag: "", plan.StepMoveVMs: "noout a", plan.StepDrain: "noout a, migrate vm0"} {
 		inWorld(t, string(step), func(w *world) {
 			w.addVM(plantest.VM{Node: "a"})
 			w.start(reboot)
@@ -221,7 +221,7 @@ func TestStepWaitsForWhatItChanges(t *testing.T) {
 		call string
 	}{
 		{plan.StepFlag, "noout"},
-		{plan.StepGuests, opennebula.MethodGuests},
+		{plan.StepMoveVMs, opennebula.MethodMoveVMs},
 		{plan.StepDrain, "drain"},
 		{plan.StepWait, "health"},
 		{plan.StepUndrain, "undrain"},
@@ -278,7 +278,7 @@ func TestFailuresHaltAtOnce(t *testing.T) {
 		},
 		"c is not a member any more": func(w *world) {
 			w.start(update)
-			w.reach("c", plan.StepGuests)
+			w.reach("c", plan.StepMoveVMs)
 			w.removeNode("c")
 		},
 	} {

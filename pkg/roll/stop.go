@@ -45,7 +45,7 @@ func (p *poll) windUp(ctx context.Context) {
 	started := step.Done()
 	if p.hasStoppedVMs() {
 		var timeout time.Duration
-		started, timeout = p.restartGuests(ctx)
+		started, timeout = p.restartVMs(ctx)
 		if !started.IsDone() && p.now.Sub(r.Since) < timeout {
 			r.Waits = started.Reason
 			return
@@ -67,7 +67,7 @@ func isTouched(r plan.Roll) bool {
 	switch r.Step {
 	case plan.StepCheck, plan.StepUndrain:
 		return false
-	case plan.StepFlag, plan.StepGuests, plan.StepDrain, plan.StepStopGuests, plan.StepCommand, plan.StepStartGuests:
+	case plan.StepFlag, plan.StepMoveVMs, plan.StepDrain, plan.StepStopVMs, plan.StepCommand, plan.StepStartVMs:
 		return r.Touched || r.Begun
 	case plan.StepReboot:
 		return r.Touched || r.Begun || len(r.Command) > 0
@@ -75,8 +75,8 @@ func isTouched(r plan.Roll) bool {
 	return true // the step wait, or one of a later version
 }
 
-// restartGuests starts the VMs as soon as the node has finished its command or its reboot. It also returns how long that may take.
-func (p *poll) restartGuests(ctx context.Context) (step.Result, time.Duration) {
+// restartVMs starts the VMs as soon as the node has finished its command or its reboot. It also returns how long that may take.
+func (p *poll) restartVMs(ctx context.Context) (step.Result, time.Duration) {
 	r := &p.roll
 	if r.IsBusy(r.Node, p.boot()) {
 		result := step.Wait("the VMs can start when the node has finished")
@@ -85,11 +85,11 @@ func (p *poll) restartGuests(ctx context.Context) (step.Result, time.Duration) {
 		}
 		return result, undoTimeout // it has had its time
 	}
-	if r.Step != plan.StepStartGuests {
-		p.beginStep(plan.StepStartGuests)
+	if r.Step != plan.StepStartVMs {
+		p.beginStep(plan.StepStartVMs)
 		return step.Record(), r.WaitLimit // a shutdown that is on its way is refused once the row has changed
 	}
-	return p.startGuests(ctx), min(r.WaitLimit, restartTimeout)
+	return p.startVMs(ctx), min(r.WaitLimit, restartTimeout)
 }
 
 // restartTimeout is how long a stopped roll tries to start VMs. It races a guest's shutdown that has just begun.

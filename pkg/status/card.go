@@ -59,7 +59,7 @@ const (
 	KindNetwork = "network"
 	KindBackup  = "backup"
 	KindDrained = "drained"
-	KindGuests  = "guests" // virtual machines of a lost host are down
+	KindVMs     = "guests" // virtual machines of a lost host are down
 	KindPower   = "power"  // the cluster is on battery, or shuts down or starts
 
 	KindDriver     = "driver"     // a driver of OpenNebula fails

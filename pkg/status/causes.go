@@ -76,7 +76,7 @@ func (b builder) isExplained(cause string, expected Expected, s Status) bool {
 		return false
 	case kind == KindQuorum:
 		return true
-	case kind == KindGuests:
+	case kind == KindVMs:
 		// Nobody can help a VM while the front-end stops and starts.
 		return expected.Cluster
 	case kind == kindDown || kind == kindCandidates:

@@ -142,7 +142,7 @@ func (b builder) wordLoss(c *Card, s Status) {
 		}
 	}
 	if slices.ContainsFunc(c.Details, func(p Problem) bool { return p.Finding().NeedsConfirmation }) {
-		c.Text = strings.TrimSpace(b.guestsText(*c) + " keepone can't prove that " + c.name + " is off. " + c.Text)
+		c.Text = strings.TrimSpace(b.vmsText(*c) + " keepone can't prove that " + c.name + " is off. " + c.Text)
 		c.Steps = b.confirmSteps(name)
 	}
 }
@@ -153,8 +153,8 @@ func lossVariant(loss history.Loss) string {
 	return loss.String()
 }
 
-// guestsText returns what features report about the virtual machines of a lost node, or "".
-func (b builder) guestsText(c Card) string {
+// vmsText returns what features report about the virtual machines of a lost node, or "".
+func (b builder) vmsText(c Card) string {
 	for _, p := range c.Details {
 		if f := p.Finding(); f.Subject.Kind == SubjectHost {
 			return b.sentence(f.Title.clause())
@@ -186,9 +186,9 @@ func (b builder) wordFence(c *Card, s Status) {
 			fmt.Sprintf("To power %[1]s off anyway: `keepone fence %[1]s`.", name),
 		}
 	case b.isStuck(name):
-		c.Text, c.Steps = strings.TrimSpace(b.guestsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
+		c.Text, c.Steps = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
 	case len(down) == 0:
-		c.Wait, c.Text = true, strings.TrimSpace(b.guestsText(*c)+" keepone is making sure that "+c.name+" is off.")
+		c.Wait, c.Text = true, strings.TrimSpace(b.vmsText(*c)+" keepone is making sure that "+c.name+" is off.")
 	default:
 		c.Wait, c.Text = true, fmt.Sprintf("keepone is making sure that %s can't write any more. %s", name, b.thenText(down))
 	}

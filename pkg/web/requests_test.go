@@ -38,13 +38,13 @@ var webMethods = map[string]Role{
 	volume.MethodCreate: never, volume.MethodExport: never, volume.MethodBackup: never, volume.MethodGrow: never, api.MethodDoctor: never, api.MethodFenceCheck: never,
 	api.MethodAcceptCertificate: never, api.MethodFinalize: never, api.MethodCosts: never, volume.MethodTakeSnapshot: never, volume.MethodRollback: never,
 	volume.MethodBackupKey: never, volume.MethodPrepareBackups: never,
-	volume.MethodRehearse: never, volume.MethodUpgrade: never, opennebula.MethodReconcile: never, opennebula.MethodGuests: never,
+	volume.MethodRehearse: never, volume.MethodUpgrade: never, opennebula.MethodReconcile: never, opennebula.MethodMoveVMs: never,
 	MethodAddToken: never, MethodListTokens: never, MethodRevokeToken: never, MethodCA: never, Method: never,
 	pacemaker.MethodClaim: never, pacemaker.MethodWake: never, pacemaker.MethodHealth: never, pacemaker.MethodProbe: never, pacemaker.MethodPublish: never,
 	pacemaker.MethodFence: never, api.MethodPower: never, pacemaker.MethodLeader: never,
 	plan.MethodRoll: never, plan.MethodResumeRoll: never, plan.MethodStopRoll: never, plan.MethodPowerOff: never, plan.MethodPowerOn: never,
-	opennebula.MethodSwitchGuests: never, opennebula.MethodReturnHost: never,
-	opennebula.MethodDomains: never, opennebula.MethodPredictMigration: never, opennebula.MethodStopGuests: never,
+	opennebula.MethodSwitchVMs: never, opennebula.MethodReturnHost: never,
+	opennebula.MethodDomains: never, opennebula.MethodPredictMigration: never, opennebula.MethodStopVMs: never,
 	notify.MethodTest: never, opennebula.MethodSetup: never, opennebula.MethodCheck: never, opennebula.MethodForecast: never, opennebula.MethodHostGuard: never,
 }
 

@@ -377,7 +377,7 @@ func medianStartTimes(history []core.Event, name core.ServiceName) startTimes {
 	var storage, start, probe []time.Duration
 	for _, e := range history {
 		hasPhases := e.Phases != nil && e.Phases.Storage != 0
-		repeatsStart := e.Kind == core.EventOutage || e.Kind == core.EventGuests // that start has an event of its own
+		repeatsStart := e.Kind == core.EventOutage || e.Kind == core.EventVMs // that start has an event of its own
 		if e.Service != name || !hasPhases || repeatsStart {
 			continue
 		}

@@ -23,11 +23,11 @@ func timeAssessment(ctx context.Context, c *harness.Cluster) (harness.Sample, er
 	if err != nil {
 		return harness.Sample{}, err
 	}
-	guests, err := s.Guests(ctx)
+	vms, err := s.VMs(ctx)
 	if err != nil {
 		return harness.Sample{}, err
 	}
-	if len(guests) == 0 { // later runs have the VMs of the first one
+	if len(vms) == 0 { // later runs have the VMs of the first one
 		if err := addManyVMs(ctx, s, count); err != nil {
 			return harness.Sample{}, err
 		}

@@ -13,7 +13,7 @@ import (
 func init() {
 	benches = append(benches, benchCase{
 		name: "ordinary-day", unit: "killed", nodes: 3, runs: 1, mark: mark{zero: true},
-		opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults}, edit: harness.WithDefaults, prepare: lab.PrepareGuests,
+		opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults}, edit: harness.WithDefaults, prepare: lab.PrepareVMs,
 		run: measureDay, stock: stockDay,
 		note: "front-ends and VMs, in the disturbances of the cases day/*; the stock stack loses one VM with each node that it fences",
 	})

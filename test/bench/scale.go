@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// guestsPerWait is how many VMs must start within RestartLimit.
-	guestsPerWait = 50
+	// vmsPerWait is how many VMs must start within RestartLimit.
+	vmsPerWait = 50
 )
 
 // These measure what a large cloud costs keeponed.
@@ -54,7 +54,7 @@ func (count lostOfMany) measure(ctx context.Context, c *harness.Cluster) (harnes
 	if err != nil {
 		return harness.Sample{}, err
 	}
-	if _, err := s.Oned(ctx, "lab.crowd", harness.ManyHosts-len(c.Nodes()), harness.ManyGuests-len(ids), 1); err != nil {
+	if _, err := s.Oned(ctx, "lab.crowd", harness.ManyHosts-len(c.Nodes()), harness.ManyVMs-len(ids), 1); err != nil {
 		return harness.Sample{}, err
 	}
 	result, err := timeFirstOrder(ctx, s, holder, n)
@@ -65,7 +65,7 @@ func (count lostOfMany) measure(ctx context.Context, c *harness.Cluster) (harnes
 	if _, err := s.Oned(ctx, "lab.crowd", 0, 0); err != nil {
 		return harness.Sample{}, err
 	}
-	for some := range slices.Chunk(ids, guestsPerWait) {
+	for some := range slices.Chunk(ids, vmsPerWait) {
 		if _, _, err := s.TimeSecondStarts(ctx, some); err != nil {
 			return harness.Sample{}, err
 		}

@@ -29,7 +29,7 @@ func init() {
 			note: "the holder hangs with its monitor and OSD, and has no VMs",
 		},
 		{
-			name: "converged-hang-guests", opts: converged, runs: runsWithWait, mark: mark{Median: 20, Max: 20}, edit: harness.LimitsByDefault, run: cloud.HangWithGuests,
+			name: "converged-hang-guests", opts: converged, runs: runsWithWait, mark: mark{Median: 20, Max: 20}, edit: harness.LimitsByDefault, run: cloud.HangWithVMs,
 			note: "as converged-hang, but the holder has a VM, which starts elsewhere after guests_after",
 		},
 	} {
@@ -40,14 +40,14 @@ func init() {
 }
 
 const (
-	worstGuests = 20
+	worstVMs = 20
 	// slowStart makes the start of a VM that is only a process take as long as that of qemu through OpenNebula's drivers.
 	slowStart = "COPY = 2.5s"
 )
 
 // worstLoss returns the time until the last VM runs on another node.
 func worstLoss(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
-	n, ids, clients, err := cloud.GuestsOnHolder(ctx, c, worstGuests, slowStart)
+	n, ids, clients, err := cloud.VMsOnHolder(ctx, c, worstVMs, slowStart)
 	if err != nil {
 		return harness.Sample{}, err
 	}

@@ -27,22 +27,22 @@ func init() {
 
 // demoResult is build/demo.json.
 type demoResult struct {
-	Schema              int                `json:"schema"`
-	Manager             string             `json:"manager"`
-	Acknowledged        int                `json:"acknowledged"`
-	Present             int                `json:"present"`
-	AfterTakeover       int                `json:"after_takeover_by_old_holder"`
-	FailoverSeconds     float64            `json:"failover_seconds"`
-	From                string             `json:"from"`
-	To                  string             `json:"to"`
-	Proof               string             `json:"proof"`
-	Phases              map[string]float64 `json:"phases"`
-	PausedSeconds       float64            `json:"paused_failover_seconds"`
-	PausedProof         string             `json:"paused_proof"`
-	FormationSeconds    float64            `json:"formation_seconds"`
-	SwitchPauseSeconds  float64            `json:"switch_pause_seconds,omitempty"`
-	GuestSeconds        float64            `json:"guest_seconds,omitempty"`
-	GuestWrittenSeconds float64            `json:"guest_written_seconds,omitempty"`
+	Schema             int                `json:"schema"`
+	Manager            string             `json:"manager"`
+	Acknowledged       int                `json:"acknowledged"`
+	Present            int                `json:"present"`
+	AfterTakeover      int                `json:"after_takeover_by_old_holder"`
+	FailoverSeconds    float64            `json:"failover_seconds"`
+	From               string             `json:"from"`
+	To                 string             `json:"to"`
+	Proof              string             `json:"proof"`
+	Phases             map[string]float64 `json:"phases"`
+	PausedSeconds      float64            `json:"paused_failover_seconds"`
+	PausedProof        string             `json:"paused_proof"`
+	FormationSeconds   float64            `json:"formation_seconds"`
+	SwitchPauseSeconds float64            `json:"switch_pause_seconds,omitempty"`
+	VMSeconds          float64            `json:"guest_seconds,omitempty"`
+	VMWrittenSeconds   float64            `json:"guest_written_seconds,omitempty"`
 }
 
 const demoFile = "demo.json"
@@ -53,7 +53,7 @@ func demo(ctx context.Context, host *lab.Host, args []string) error {
 	to := flags.String("json", "", "write the figures to this file")
 	manager := flags.String("manager", "keepone", "who orders the service: keepone, or pacemaker with corosync")
 	nodes := flags.Int("n", 3, "number of nodes")
-	guests := flags.Bool("guests", false, "at the end, a node with a virtual machine is unplugged")
+	vms := flags.Bool("guests", false, "at the end, a node with a virtual machine is unplugged")
 	if err := flags.Parse(args); err != nil {
 		return fmt.Errorf("%w: %w", lab.ErrUsage, err)
 	}
@@ -65,12 +65,12 @@ func demo(ctx context.Context, host *lab.Host, args []string) error {
 		return fmt.Errorf("make work folder: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
-	if *guests {
-		if err := lab.PrepareGuests(ctx, work); err != nil {
+	if *vms {
+		if err := lab.PrepareVMs(ctx, work); err != nil {
 			return err
 		}
 	}
-	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: "demo-inside", Args: []string{*manager, strconv.Itoa(*nodes), strconv.FormatBool(*guests)}, Work: work, Keep: true}); err != nil {
+	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: "demo-inside", Args: []string{*manager, strconv.Itoa(*nodes), strconv.FormatBool(*vms)}, Work: work, Keep: true}); err != nil {
 		return harness.KeepLogs(host, "demo", work, err)
 	}
 	if *to == "" {
@@ -188,7 +188,7 @@ func (c standalone) steps(harness.Takeover) []string { return nil }
 
 // tell runs the demo: it forms a cluster, cuts the holder's power, then suspends the next holder
 // and continues it after the failover. At the end it reboots the switch.
-func tell(ctx context.Context, t harness.Narrator, l *lab.Lab, p play, guests bool) (demoResult, error) {
+func tell(ctx context.Context, t harness.Narrator, l *lab.Lab, p play, vms bool) (demoResult, error) {
 	r := demoResult{Schema: 1}
 	t.Say("Ceph: %s", l.CephSettings())
 	t.Say("%s", p.forming)
@@ -231,21 +231,21 @@ func tell(ctx context.Context, t harness.Narrator, l *lab.Lab, p play, guests bo
 	if r.Present != r.Acknowledged {
 		return r, fmt.Errorf("%d acknowledged records are missing", r.Acknowledged-r.Present)
 	}
-	if !guests {
+	if !vms {
 		if err := tellSwitchReboot(ctx, t, all, &r); err != nil {
 			return r, err
 		}
 	}
 	fmt.Fprintf(t.Out, "records: acknowledged=%d present=%d after-takeover-by-old-holder=%d\n", r.Acknowledged, r.Present, r.AfterTakeover)
 	fmt.Fprintf(t.Out, "failover: power cut to answering %.2f s\n", r.FailoverSeconds)
-	if guests {
-		return r, tellGuests(ctx, t, all, &r)
+	if vms {
+		return r, tellVMs(ctx, t, all, &r)
 	}
 	return r, nil
 }
 
-// tellGuests starts a real virtual machine, and pulls the plug of its node.
-func tellGuests(ctx context.Context, t harness.Narrator, all troupe, r *demoResult) error {
+// tellVMs starts a real virtual machine, and pulls the plug of its node.
+func tellVMs(ctx context.Context, t harness.Narrator, all troupe, r *demoResult) error {
 	c := all.keepones()
 	fmt.Fprintln(t.Out)
 	for _, n := range c.Nodes() {
@@ -276,13 +276,13 @@ func tellGuests(ctx context.Context, t harness.Narrator, all troupe, r *demoResu
 	if err := errors.Join(err, s.AwaitRestart(ctx, ids, n)); err != nil {
 		return err
 	}
-	lives := s.GuestLives(ids[0])
-	r.GuestSeconds, r.GuestWrittenSeconds = runs.Sub(began).Seconds(), written.Sub(began).Seconds()
+	lives := s.VMLives(ids[0])
+	r.VMSeconds, r.VMWrittenSeconds = runs.Sub(began).Seconds(), written.Sub(began).Seconds()
 	t.Say("it had written %d on %s, and has found %d on %s", lives[0].Wrote, n.Name, lives[1].Found, lives[1].Node)
 	if err := errors.Join(tellSwitchReboot(ctx, t, all, r), s.KeepsWriting(ctx, ids[0]), s.ExpectStarts(ids[0], n.Name, lives[1].Node)); err != nil {
 		return err
 	}
-	fmt.Fprintf(t.Out, "guest: pulled plug to running on %s %.2f s, to writing again %.2f s\n", lives[1].Node, r.GuestSeconds, r.GuestWrittenSeconds)
+	fmt.Fprintf(t.Out, "guest: pulled plug to running on %s %.2f s, to writing again %.2f s\n", lives[1].Node, r.VMSeconds, r.VMWrittenSeconds)
 	return nil
 }
 

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	ManyHosts  = 100
-	ManyGuests = 5000
+	ManyHosts = 100
+	ManyVMs   = 5000
 )
 
 func manyHostName(i int) core.NodeName { return core.NodeName(fmt.Sprint("kvm", i)) }

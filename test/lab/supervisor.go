@@ -58,7 +58,7 @@ func (p Program) newUnit(c nodeConfig) *unit {
 	case Daemon:
 		u.argv = []string{path, "--node-file", nodeFile}
 	case Hypervisor:
-		u.argv, enabled = []string{filepath.Join(c.BinDir, FrontendProgram), "kvm"}, guestFolder
+		u.argv, enabled = []string{filepath.Join(c.BinDir, FrontendProgram), "kvm"}, vmFolder
 	case Corosync:
 		u.argv, enabled = []string{"/usr/sbin/corosync", "-f"}, stackEnabled
 	case Pacemakerd:

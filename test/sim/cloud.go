@@ -22,19 +22,19 @@ import (
 //	cloud_libvirt.go     the shutdown of a VM
 //	cloud_monitoring.go  the monitoring agents of the hosts
 //	cloud_client.go      the API for the restart; xmlrpc.go has it for everything else
-//	guests.go            what really runs, and what a daemon can learn about that
-//	guest_users.go       what users do with VMs
-//	guest_busy_users.go  users who believe the database
-//	guest_crashes.go     VMs that end on a healthy host
-//	guest_operator.go    what an operator repairs by hand
-//	guest_checks.go      the guarantees
+//	vms.go            what really runs, and what a daemon can learn about that
+//	vm_users.go       what users do with VMs
+//	vm_busy_users.go  users who believe the database
+//	vm_crashes.go     VMs that end on a healthy host
+//	vm_operator.go    what an operator repairs by hand
+//	vm_checks.go      the guarantees
 
 // cloud is the OpenNebula in service one, with its hosts and VMs.
 type cloud struct {
 	w     *World
 	hosts []*cloudHost // by the ID of their machine
-	vms   []*guest
-	disks map[string]*guestDisk
+	vms   []*simVM
+	disks map[string]*vmDisk
 
 	queued      []func()       // operations that wait for a thread of the driver
 	muteDrivers bool           // no driver responds after its SSH connection was closed
@@ -79,14 +79,14 @@ const (
 
 func (h *cloudHost) hasMark(name string) bool { return h.marks[name] != "" }
 
-const guestMemory = 1 << 20 // KiB
+const vmMemory = 1 << 20 // KiB
 
 // newCloud gives each machine its VMs. It returns nil for a cluster without any.
 func newCloud(w *World) *cloud {
 	if w.shape.Guests == 0 {
 		return nil
 	}
-	c := &cloud{w: w, disks: map[string]*guestDisk{}}
+	c := &cloud{w: w, disks: map[string]*vmDisk{}}
 	for _, n := range w.machines() {
 		h := &cloudHost{n: n}
 		h.state, h.marks = oned.HostMonitored, map[string]string{}
@@ -96,20 +96,20 @@ func newCloud(w *World) *cloud {
 			continue
 		}
 		for range w.shape.Guests {
-			g := &guest{id: len(c.vms), guestHabits: habitsOf(w.shape, len(c.vms))}
+			g := &simVM{id: len(c.vms), vmHabits: habitsOf(w.shape, len(c.vms))}
 			disk := imageName(g.id)
-			g.d.Needs.Memory = guestMemory
+			g.d.Needs.Memory = vmMemory
 			if w.shape.Seed != 0 && g.id%4 == 3 {
 				g.d.Needs.Priority = -1 // it is shut down on battery
 			}
 			g.setDisks([]string{disk})
-			c.disks[disk] = &guestDisk{}
+			c.disks[disk] = &vmDisk{}
 			c.vms = append(c.vms, g)
 			c.put(g, n)
 		}
 	}
 	for spare := range spareDisks {
-		c.disks[imageName(len(c.vms)+spare)] = &guestDisk{}
+		c.disks[imageName(len(c.vms)+spare)] = &vmDisk{}
 	}
 	for _, n := range w.hosts {
 		c.sendHeartbeats(n)
@@ -124,7 +124,7 @@ func (c *cloud) everySecond() {
 		c.useDisks()
 		c.watchSignsOfLife()
 		c.watchWellHosts()
-		c.checkGuests()
+		c.checkVMs()
 		c.everySecond()
 	})
 }
@@ -167,7 +167,7 @@ func (c *cloud) reaches(n *node) bool {
 }
 
 // hostOf returns the host that the database has for a VM.
-func (c *cloud) hostOf(g *guest) *cloudHost { return c.hosts[g.last().HostID] }
+func (c *cloud) hostOf(g *simVM) *cloudHost { return c.hosts[g.last().HostID] }
 
 // offer gives each host room for three times the VMs that it starts with.
 func (c *cloud) offer(h *cloudHost) oned.Offer {
@@ -179,16 +179,16 @@ func (c *cloud) offer(h *cloudHost) oned.Offer {
 			offer.VMs = append(offer.VMs, g.id)
 		}
 	}
-	offer.Free.Memory = -int64(len(offer.VMs)) * guestMemory
+	offer.Free.Memory = -int64(len(offer.VMs)) * vmMemory
 	if !h.noCapacity {
-		offer.Free.Memory += int64(3*c.w.shape.Guests) * guestMemory
+		offer.Free.Memory += int64(3*c.w.shape.Guests) * vmMemory
 	}
 	return offer
 }
 
-// takesGuests reports whether a new VM could start on a host now.
-func (c *cloud) takesGuests(h *cloudHost) bool {
-	return !h.n.witness && h.state == oned.HostMonitored && c.reaches(h.n) && c.offer(h).Free.Memory >= guestMemory
+// takesVMs reports whether a new VM could start on a host now.
+func (c *cloud) takesVMs(h *cloudHost) bool {
+	return !h.n.witness && h.state == oned.HostMonitored && c.reaches(h.n) && c.offer(h).Free.Memory >= vmMemory
 }
 
 // database is OpenNebula's database in a snapshot of the front-end's volume.

@@ -12,7 +12,7 @@ const longestResume = 20 * time.Second
 // script does not notice the end of its SSH connection, and continues later. It also outlives its driver while it waits in libvirt.
 type deployment struct {
 	c  *cloud
-	g  *guest
+	g  *simVM
 	h  *cloudHost
 	id int // of its process
 
@@ -66,7 +66,7 @@ func (d *deployment) finish(n *node) bool {
 	if d.h.startsStall && d.isInFlight() {
 		d.g.d.Message = "its driver has lost the connection"
 		d.g.byHand = afterFailedStart
-		d.c.w.note(eventGuest, "the driver of %s gives up, and its deployment waits on %s", d.g.name(), n.name)
+		d.c.w.note(eventVM, "the driver of %s gives up, and its deployment waits on %s", d.g.name(), n.name)
 		return false
 	}
 	if !d.hasExited {
@@ -76,7 +76,7 @@ func (d *deployment) finish(n *node) bool {
 }
 
 // dropDeployments removes the scripts for a VM from a host.
-func (h *cloudHost) dropDeployments(g *guest) {
+func (h *cloudHost) dropDeployments(g *simVM) {
 	h.deployments = slices.DeleteFunc(h.deployments, func(d *deployment) bool { return d.g == g })
 }
 

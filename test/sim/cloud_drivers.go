@@ -21,7 +21,7 @@ const (
 
 // session is the ssh process of a driver.
 type session struct {
-	g      *guest
+	g      *simVM
 	front  frontEnd      // it ends with this container
 	opens  time.Duration // before that there is no process to kill
 	killed bool
@@ -31,7 +31,7 @@ type session struct {
 // drive lets a driver log in to a host, and do its work there after a delay. done gets the result, unless the VM has
 // changed meanwhile. The work is done even then. A driver exits with the front-end that started it, and the next
 // front-end repeats nothing. A driver whose ssh is killed often crashes, and never responds.
-func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
+func (c *cloud) drive(g *simVM, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
 	c.enqueue(g, h, driverJob{after: after, work: work, done: done})
 }
 
@@ -44,7 +44,7 @@ type driverJob struct {
 	arrives func(time.Duration)
 }
 
-func (c *cloud) enqueue(g *guest, h *cloudHost, job driverJob) {
+func (c *cloud) enqueue(g *simVM, h *cloudHost, job driverJob) {
 	front, turn := c.front(), g.turn
 	c.queued = append(c.queued, func() {
 		switch {
@@ -85,7 +85,7 @@ func (c *cloud) busyThreads() int {
 }
 
 // hasDriver reports whether a driver of the running front-end works on a VM.
-func (c *cloud) hasDriver(g *guest) bool {
+func (c *cloud) hasDriver(g *simVM) bool {
 	isAtWork := func(s *session) bool { return s.g == g && s.front == c.front() }
 	return slices.ContainsFunc(c.hosts, func(h *cloudHost) bool { return slices.ContainsFunc(h.sessions, isAtWork) })
 }
@@ -95,7 +95,7 @@ func (h *cloudHost) endSession(s *session) {
 }
 
 // runDriver is drive for an operation that has got a thread. turn is that of the VM when the operation began.
-func (c *cloud) runDriver(g *guest, turn int, h *cloudHost, job driverJob) {
+func (c *cloud) runDriver(g *simVM, turn int, h *cloudHost, job driverJob) {
 	s := &session{g: g, front: c.front(), opens: c.w.now + min(job.after, driverStart)}
 	h.sessions = append(h.sessions, s)
 	c.w.say("%s is %s: a driver logs in to %s", g.name(), g.stateName(), h.n.name)

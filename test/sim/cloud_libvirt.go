@@ -23,22 +23,22 @@ const (
 	driverPatience = 180 * time.Second
 )
 
-// guestHabits is how a guest behaves at its shutdown.
-type guestHabits struct {
+// vmHabits is how a guest behaves at its shutdown.
+type vmHabits struct {
 	isSlow, ignoresACPI bool
 	hasTPM              bool
 }
 
 // habitsOf gives a third of the VMs of a seed a slow guest. In every fifth seed one guest ignores ACPI.
-func habitsOf(shape Shape, vm int) guestHabits {
+func habitsOf(shape Shape, vm int) vmHabits {
 	if shape.Seed == 0 {
-		return guestHabits{}
+		return vmHabits{}
 	}
-	return guestHabits{isSlow: vm%3 == 1, ignoresACPI: vm == 2 && shape.Seed%5 == 0}
+	return vmHabits{isSlow: vm%3 == 1, ignoresACPI: vm == 2 && shape.Seed%5 == 0}
 }
 
 // pressButton sends the ACPI request to a process. Its guest continues whatever happens to the sender.
-func (c *cloud) pressButton(g *guest, p *guestCopy) {
+func (c *cloud) pressButton(g *simVM, p *vmCopy) {
 	if p.isAsked {
 		return
 	}
@@ -52,22 +52,22 @@ func (c *cloud) pressButton(g *guest, p *guestCopy) {
 	}
 	c.w.at(takes, func() {
 		// A migration takes the request with it.
-		if at := slices.IndexFunc(g.copies, func(p *guestCopy) bool { return p.isAsked && p.runs() }); at >= 0 {
+		if at := slices.IndexFunc(g.copies, func(p *vmCopy) bool { return p.isAsked && p.runs() }); at >= 0 {
 			c.exit(g, g.copies[at].n, "shuts down")
 		}
 	})
 }
 
 // exit ends the VM's process on a machine, whose monitoring agent reports that later.
-func (c *cloud) exit(g *guest, n *node, how string) {
-	c.w.note(eventGuest, "%s %s on %s", g.name(), how, n.name)
+func (c *cloud) exit(g *simVM, n *node, how string) {
+	c.w.note(eventVM, "%s %s on %s", g.name(), how, n.name)
 	c.checkExit(g, g.copyOn(n))
 	c.endCopy(g, n)
 	c.hosts[n.id].vmsDue = min(c.hosts[n.id].vmsDue, c.w.now+noticeDelay)
 }
 
 // powerOff carries out `onevm poweroff`. The driver keeps its thread until the guest has stopped.
-func (c *cloud) powerOff(g *guest, hard bool) {
+func (c *cloud) powerOff(g *simVM, hard bool) {
 	g.set(lcmShutdownPoweroff)
 	h, turn := c.hostOf(g), g.turn
 	request := func(n *node) bool {
@@ -96,7 +96,7 @@ func (c *cloud) powerOff(g *guest, hard bool) {
 	})
 }
 
-func (c *cloud) awaitExit(g *guest, h *cloudHost, s *session, until time.Duration, turn int) {
+func (c *cloud) awaitExit(g *simVM, h *cloudHost, s *session, until time.Duration, turn int) {
 	isCurrent := c.front() == s.front && g.turn == turn && !s.killed
 	if isCurrent && g.runsOn(h.n) && c.w.now < until {
 		c.w.at(loginRetry, func() { c.awaitExit(g, h, s, until, turn) })
@@ -155,7 +155,7 @@ func (c *cloud) stopDomains(ctx context.Context, n *node, script string) string 
 }
 
 // giveTPM gives a VM a TPM.
-func (g *guest) giveTPM() {
+func (g *simVM) giveTPM() {
 	g.hasTPM = true
 	g.d.TPM = "tpm-crb"
 }

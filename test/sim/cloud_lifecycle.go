@@ -31,13 +31,13 @@ const (
 	reviveAfter = 30 * time.Second
 )
 
-func (g *guest) last() *oned.Placement { return &g.d.Placements[len(g.d.Placements)-1] }
+func (g *simVM) last() *oned.Placement { return &g.d.Placements[len(g.d.Placements)-1] }
 
-func (g *guest) stateName() string { return oned.StateName(g.d.State, g.d.LCM) }
+func (g *simVM) stateName() string { return oned.StateName(g.d.State, g.d.LCM) }
 
 // set gives the VM an active state. OpenNebula forgets a request to reschedule the VM when it migrates the VM, shuts it
 // down, or loses track of it.
-func (g *guest) set(lcm int) {
+func (g *simVM) set(lcm int) {
 	if lcm != oned.LCMRunning && lcm != lcmBackup {
 		g.d.Resched = false
 	}
@@ -46,17 +46,17 @@ func (g *guest) set(lcm int) {
 }
 
 // rest gives the VM a state that is not active.
-func (g *guest) rest(state int) {
+func (g *simVM) rest(state int) {
 	g.d.State, g.d.LCM, g.d.Resched = state, 0, false
 	g.turn++
 }
 
 // isIdle reports whether the VM is active, and no operation is in progress.
-func (g *guest) isIdle() bool { return g.d.LCM == oned.LCMRunning || g.d.LCM == oned.LCMUnknown }
+func (g *simVM) isIdle() bool { return g.d.LCM == oned.LCMRunning || g.d.LCM == oned.LCMUnknown }
 
 // moveTo adds a record to the VM's history. OpenNebula keeps all records. To save time, the model drops those before the
 // last three in a row on which the VM was started.
-func (c *cloud) moveTo(g *guest, n *node) {
+func (c *cloud) moveTo(g *simVM, n *node) {
 	const kept = 3
 	first, inARow := 0, 0
 	for i, p := range g.d.Placements {
@@ -74,7 +74,7 @@ func (c *cloud) moveTo(g *guest, n *node) {
 }
 
 // previousHost returns the host of the VM's last record but one.
-func (c *cloud) previousHost(g *guest) *cloudHost {
+func (c *cloud) previousHost(g *simVM) *cloudHost {
 	return c.hosts[g.d.Placements[len(g.d.Placements)-2].HostID]
 }
 
@@ -84,7 +84,7 @@ func refuse(format string, args ...any) error {
 
 // permits returns an error if the VM's lock forbids an operation. A lock also binds oneadmin. needs is the level of
 // permission that the operation needs, and a lock forbids its own level and the higher ones.
-func (g *guest) permits(needs oned.Lock) error {
+func (g *simVM) permits(needs oned.Lock) error {
 	if g.d.Lock == oned.Unlocked || g.d.Lock > needs {
 		return nil
 	}
@@ -92,7 +92,7 @@ func (g *guest) permits(needs oned.Lock) error {
 }
 
 // setLock carries out one.vm.lock, which fails for a VM that is locked, and one.vm.unlock.
-func (c *cloud) setLock(g *guest, level oned.Lock) error {
+func (c *cloud) setLock(g *simVM, level oned.Lock) error {
 	switch {
 	case level == oned.Unlocked:
 		c.w.note(eventCloud, "%s is unlocked", g.name())
@@ -106,7 +106,7 @@ func (c *cloud) setLock(g *guest, level oned.Lock) error {
 }
 
 // boot has a driver start the VM on its host.
-func (c *cloud) boot(g *guest, lcm int, takes time.Duration) {
+func (c *cloud) boot(g *simVM, lcm int, takes time.Duration) {
 	g.set(lcm)
 	if lcm != lcmBootUnknown {
 		g.last().Run = c.w.wall()
@@ -115,7 +115,7 @@ func (c *cloud) boot(g *guest, lcm int, takes time.Duration) {
 	c.enqueue(g, d.h, driverJob{after: takes, arrives: d.arrive, work: d.finish, done: g.booted})
 }
 
-func (g *guest) booted(ok bool) {
+func (g *simVM) booted(ok bool) {
 	switch {
 	case ok:
 		g.set(oned.LCMRunning)
@@ -129,7 +129,7 @@ func (g *guest) booted(ok bool) {
 }
 
 // reported handles a report of the VM's host.
-func (c *cloud) reported(g *guest, runs bool) {
+func (c *cloud) reported(g *simVM, runs bool) {
 	switch {
 	case !runs && g.isIdle():
 		g.rest(oned.StatePoweroff)
@@ -146,7 +146,7 @@ func (c *cloud) reported(g *guest, runs bool) {
 }
 
 // act carries out one.vm.action.
-func (c *cloud) act(g *guest, action string) error {
+func (c *cloud) act(g *simVM, action string) error {
 	needs := oned.LockManage
 	if action == "resched" || action == "unresched" {
 		needs = oned.LockAdmin
@@ -173,7 +173,7 @@ func (c *cloud) act(g *guest, action string) error {
 	return nil
 }
 
-func (c *cloud) resume(g *guest, takes time.Duration) {
+func (c *cloud) resume(g *simVM, takes time.Duration) {
 	if g.d.LCM == oned.LCMUnknown {
 		c.boot(g, lcmBootUnknown, takes)
 		return
@@ -183,17 +183,17 @@ func (c *cloud) resume(g *guest, takes time.Duration) {
 }
 
 // terminate has a driver shut the VM down for its deletion.
-func (c *cloud) terminate(g *guest) {
+func (c *cloud) terminate(g *simVM) {
 	g.set(lcmShutdown)
 	work := func(n *node) bool {
-		c.w.note(eventGuest, "%s shuts down on %s", g.name(), n.name)
+		c.w.note(eventVM, "%s shuts down on %s", g.name(), n.name)
 		c.endCopy(g, n)
 		return true
 	}
 	c.drive(g, c.hostOf(g), slowOperation, work, func(ok bool) { c.hasShutDown(g, ok) })
 }
 
-func (c *cloud) hasShutDown(g *guest, ok bool) {
+func (c *cloud) hasShutDown(g *simVM, ok bool) {
 	switch {
 	case !ok:
 		g.set(oned.LCMRunning)
@@ -206,12 +206,12 @@ func (c *cloud) hasShutDown(g *guest, ok bool) {
 }
 
 // schedule is OpenNebula's scheduler for a VM that is to leave its host.
-func (c *cloud) schedule(g *guest) {
+func (c *cloud) schedule(g *simVM) {
 	if !g.d.Resched {
 		return
 	}
 	from := c.hostOf(g)
-	to := slices.IndexFunc(c.hosts, func(h *cloudHost) bool { return h != from && c.takesGuests(h) })
+	to := slices.IndexFunc(c.hosts, func(h *cloudHost) bool { return h != from && c.takesVMs(h) })
 	if to < 0 || !g.isIdle() || g.permits(oned.LockAdmin) != nil {
 		c.w.at(slowOperation, func() { c.schedule(g) })
 		return
@@ -225,14 +225,14 @@ func (c *cloud) schedule(g *guest) {
 }
 
 // migrate carries out one.vm.migrate for a VM whose host is lost.
-func (c *cloud) migrate(g *guest, to *cloudHost) error {
+func (c *cloud) migrate(g *simVM, to *cloudHost) error {
 	if err := g.permits(oned.LockAdmin); err != nil {
 		return err
 	}
 	switch {
 	case g.d.LCM != oned.LCMUnknown || c.hostOf(g) == to:
 		return refuse("migrate is not available for state %s on %s", g.stateName(), g.last().Host)
-	case c.offer(to).Free.Memory < guestMemory:
+	case c.offer(to).Free.Memory < vmMemory:
 		return refuse("not enough memory on %s", to.n.name)
 	}
 	c.excuseByLie(g)
@@ -242,7 +242,7 @@ func (c *cloud) migrate(g *guest, to *cloudHost) error {
 }
 
 // redeploy starts a VM in the state UNKNOWN on another host.
-func (c *cloud) redeploy(g *guest, to *cloudHost) {
+func (c *cloud) redeploy(g *simVM, to *cloudHost) {
 	c.moveTo(g, to.n)
 	front := c.front()
 	c.w.at(c.w.between(0, 100*time.Millisecond), func() { // the VM is UNKNOWN on its new host until then
@@ -252,7 +252,7 @@ func (c *cloud) redeploy(g *guest, to *cloudHost) {
 	})
 }
 
-func (c *cloud) prolog(g *guest) {
+func (c *cloud) prolog(g *simVM) {
 	g.set(lcmPrologUnknown)
 	g.last().Prolog = c.w.wall()
 	c.drive(g, c.hostOf(g), deployTime/4, func(*node) bool { return true }, func(bool) { c.boot(g, oned.LCMBoot, deployTime) })
@@ -260,7 +260,7 @@ func (c *cloud) prolog(g *guest) {
 
 // migrateLive moves a VM that runs. The driver works on the source. If the source fails after the VM has arrived,
 // OpenNebula takes the migration for failed, and lists the VM on a host that does not run it.
-func (c *cloud) migrateLive(g *guest, to *cloudHost) {
+func (c *cloud) migrateLive(g *simVM, to *cloudHost) {
 	from := c.hostOf(g)
 	if p := g.copyOn(from.n); p != nil && !p.hasLostDisks() {
 		g.lostWithHost = false // its restart is over, even if a host that is cut off still has the old copy
@@ -275,7 +275,7 @@ func (c *cloud) migrateLive(g *guest, to *cloudHost) {
 		if g.copyOn(from.n).hasLostDisks() || c.w.ceph.blocksMachine(to.n) {
 			return false
 		}
-		c.w.note(eventGuest, "%s migrates to %s", g.name(), to.n.name)
+		c.w.note(eventVM, "%s migrates to %s", g.name(), to.n.name)
 		c.moveCopy(g, from.n, to.n)
 		return true
 	}
@@ -288,7 +288,7 @@ func (c *cloud) migrateLive(g *guest, to *cloudHost) {
 	})
 }
 
-func (c *cloud) reportArrival(g *guest, from *cloudHost) {
+func (c *cloud) reportArrival(g *simVM, from *cloudHost) {
 	front := c.front()
 	life, turn := from.n.life, g.turn
 	c.w.at(migrationEnd, func() {
@@ -304,7 +304,7 @@ func (c *cloud) reportArrival(g *guest, from *cloudHost) {
 }
 
 // migrated ends a live migration. After a failure the database has the VM on its source again.
-func (c *cloud) migrated(g *guest, ok bool) {
+func (c *cloud) migrated(g *simVM, ok bool) {
 	if !ok {
 		if g.runsOn(c.hostOf(g).n) {
 			g.byHand = afterFailedMigration
@@ -319,7 +319,7 @@ func (c *cloud) migrated(g *guest, ok bool) {
 }
 
 // recoverVM carries out one.vm.recover.
-func (c *cloud) recoverVM(g *guest, how oned.Recovery) error {
+func (c *cloud) recoverVM(g *simVM, how oned.Recovery) error {
 	if err := g.permits(oned.LockAdmin); err != nil {
 		return err
 	}
@@ -353,7 +353,7 @@ func (c *cloud) recoverVM(g *guest, how oned.Recovery) error {
 }
 
 // retry runs the driver of the VM's state again.
-func (c *cloud) retry(g *guest) {
+func (c *cloud) retry(g *simVM) {
 	switch g.d.LCM {
 	case lcmPrologUnknown:
 		c.prolog(g)

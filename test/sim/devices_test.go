@@ -11,7 +11,7 @@ func TestOutletsDoNotRefuteAConfirmation(t *testing.T) {
 	for name, devices := range map[string]string{"only outlets": "devices outlets", "a dead BMC": "devices bmc+outlets\nat 5s bmc-dead n2"} {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, "guests 2\nprefer one n1\n"+devices+"\nat 10s ask-maintenance 80s\nat 12s power-cut n2\nat 18s ask-confirm n2\nrun 150s")
-			p.wantEachGuestOnce()
+			p.wantEachVMOnce()
 			p.never(18*time.Second, eventPowerOff, "n2", "the confirmation was not enough")
 		})
 	}
@@ -53,7 +53,7 @@ func TestNextLevelPowersOff(t *testing.T) {
 	if _, cut := p.first(0, eventPowerOff, "outlets"); !cut {
 		t.Error("the outlets were not switched off")
 	}
-	p.wantEachGuestOnce()
+	p.wantEachVMOnce()
 	p = play(t, strings.Replace(script, "at 10s", "at 5s outlet-stuck n2\nat 10s", 1))
 	if _, proven := p.raft.newest().LastProof("n2"); proven || !p.nodes[1].pdu.off[0] {
 		t.Errorf("with one outlet that stays on: proven is %t, outlets %+v", proven, p.nodes[1].pdu)

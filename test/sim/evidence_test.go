@@ -8,7 +8,7 @@ import (
 // wantStart checks that a VM starts on another machine within a time.
 func (p played) wantStart(from, until time.Duration) {
 	p.t.Helper()
-	if e, started := p.first(from, eventGuest, "starts on"); !started || e.At > until {
+	if e, started := p.first(from, eventVM, "starts on"); !started || e.At > until {
 		p.t.Errorf("no VM starts between %s and %s: %v", from, until, e)
 	}
 }
@@ -38,8 +38,8 @@ at 70s ask-switchover one n1`,
 			if _, refuted := p.first(0, "fence", "was wrong"); !refuted {
 				t.Error("the proof was not refuted")
 			}
-			p.never(0, eventGuest, "starts on", "n3 runs its VMs")
-			p.wantEachGuestOnce()
+			p.never(0, eventVM, "starts on", "n3 runs its VMs")
+			p.wantEachVMOnce()
 		})
 	}
 }
@@ -56,7 +56,7 @@ func TestNodeIsLostAfterARefutedProof(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, refutedInMaintenance+c.script+"\nrun 200s")
 			p.wantStart(2*time.Minute, c.until)
-			p.wantEachGuestOnce()
+			p.wantEachVMOnce()
 		})
 	}
 }
@@ -70,13 +70,13 @@ func TestBMCDiesAfterItsProof(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, "hosts 1\nguests 2\nprefer one n2\nat 15s ask-maintenance 45s\n"+script+"\nrun 90s")
 			p.wantStart(time.Minute, 70*time.Second)
-			p.wantEachGuestOnce()
+			p.wantEachVMOnce()
 		})
 	}
 }
 
 // Each call of a device takes some time, well within its timeout.
-func TestGuestsBehindASlowDevice(t *testing.T) {
+func TestVMsBehindASlowDevice(t *testing.T) {
 	for name, script := range map[string]string{
 		"node is off":           "at 10s bmc-slow n3 1s\nat 20s power-cut n3",
 		"node hangs":            "at 10s bmc-slow n3 1500ms\nat 20s pause n3",
@@ -89,16 +89,16 @@ func TestGuestsBehindASlowDevice(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, "hosts 1\nguests 2\nprefer one n2\n"+script+"\nrun 3m")
 			p.never(0, "guests", "power cord", "the device responds")
-			p.wantEachGuestOnce()
+			p.wantEachVMOnce()
 		})
 	}
 }
 
 func TestSlowBMCDelaysNoOtherHost(t *testing.T) {
 	const cluster = "hosts 2\nguests 1\nprefer one n2\nat 40s power-cut n3\nrun 60s"
-	alone, _ := play(t, cluster).first(0, eventGuest, "vm2 starts on")
+	alone, _ := play(t, cluster).first(0, eventVM, "vm2 starts on")
 	p := play(t, "hosts 2\nguests 1\nprefer one n2\nat 10s bmc-dead h1\nat 10s bmc-slow h2 18s\nat 35s power-cut h1\nat 35s power-cut h2\nat 40s power-cut n3\nrun 60s")
-	if e, started := p.first(0, eventGuest, "vm2 starts on"); !started || e.At > alone.At+300*time.Millisecond {
+	if e, started := p.first(0, eventVM, "vm2 starts on"); !started || e.At > alone.At+300*time.Millisecond {
 		t.Errorf("the VM of n3 starts at %s, and without the other BMCs at %s", e.At, alone.At)
 	}
 }
@@ -145,6 +145,6 @@ prefer one n2
 at 10s bmc-lies h1
 at 2m pause h1 for 3s
 run 3m`)
-	p.never(0, eventGuest, "starts on", "h1 runs its VMs")
-	p.wantEachGuestOnce()
+	p.never(0, eventVM, "starts on", "h1 runs its VMs")
+	p.wantEachVMOnce()
 }

@@ -150,7 +150,7 @@ func (e *Excused) print(out io.Writer) {
 }
 
 // duringDowntimeOf records one second in which a VM is down.
-func (e *Excused) duringDowntimeOf(g *guest, why excuse, isUnplanned bool) {
+func (e *Excused) duringDowntimeOf(g *simVM, why excuse, isUnplanned bool) {
 	e.during(time.Second, g, why)
 	if isUnplanned {
 		e.VMsDown += time.Second

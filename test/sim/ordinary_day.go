@@ -16,8 +16,8 @@ import (
 
 const (
 	ordinaryEpisodes = 5
-	// guestsStopTake is how long libvirt needs to shut the VMs of a machine down.
-	guestsStopTake = 20 * time.Second
+	// vmsStopTake is how long libvirt needs to shut the VMs of a machine down.
+	vmsStopTake = 20 * time.Second
 )
 
 func isOrdinarySeed(seed uint64) bool { return seed%13 == 12 }
@@ -116,7 +116,7 @@ func orderlyReboot(w *World, n *node, _ Act) func() {
 		})
 		n.shells.run(n.stopServices)
 	}
-	w.on(n, guestsStopTake, func() {
+	w.on(n, vmsStopTake, func() {
 		n.cut()
 		n.isInSelfTest = true
 	})
@@ -143,7 +143,7 @@ func (c *cloud) hasLongWait(h *cloudHost) bool {
 }
 
 // sourceHasLongWait is hasLongWait for the hanging source of a live migration, which may still have the VM (I3).
-func (c *cloud) sourceHasLongWait(g *guest) bool {
+func (c *cloud) sourceHasLongWait(g *simVM) bool {
 	if g.d.LCM != lcmMigrate || len(g.d.Placements) < 2 {
 		return false
 	}

@@ -28,7 +28,7 @@ func TestNothingIsFencedWithoutATarget(t *testing.T) {
 				w.cloud.hosts[n.id].state = oned.HostDisabled
 			}
 		})
-		p.never(0, eventGuest, "", "no VM could move")
+		p.never(0, eventVM, "", "no VM could move")
 	}
 }
 
@@ -60,7 +60,7 @@ func TestHolderWithWorkingVMsStaysOn(t *testing.T) {
 func TestWorkingVMsSurviveABlockedPort(t *testing.T) {
 	for _, lost := range []string{"reaches-only-ceph n3", "cut-off n3\nat 20s unplug n3"} {
 		p := play(t, "no-failure\nguests 2\nprefer one n2\nat 20s "+lost+"\nat 100s isolate n3 for 50s\nrun 160s")
-		p.never(0, eventGuest, "", "the VMs only have to wait")
+		p.never(0, eventVM, "", "the VMs only have to wait")
 	}
 }
 

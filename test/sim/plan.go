@@ -142,7 +142,7 @@ func drawEpisode(rng *rand.Rand, shape Shape) Episode {
 		e.Acts = append(e.Acts, drawHostFence(rng, shape)...)
 	}
 	if shape.Guests > 0 && rng.IntN(4) > 0 {
-		e.Acts = append(e.Acts, guestThemes[rng.IntN(len(guestThemes))](rng, shape)...)
+		e.Acts = append(e.Acts, vmThemes[rng.IntN(len(vmThemes))](rng, shape)...)
 	}
 	if shape.Devices != onlyBMC && rng.IntN(3) == 0 {
 		e.Acts = append(e.Acts, drawAct(rng, shape, outletCommands[rng.IntN(len(outletCommands))]))

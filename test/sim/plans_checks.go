@@ -84,8 +84,8 @@ func (w *World) upsWait() time.Duration {
 	return silentUPSWait
 }
 
-// shedGuestsMayWait reports whether docs/dev/design.md lets the VMs that were shed on battery wait for the UPS as it is now.
-func (w *World) shedGuestsMayWait() bool {
+// shedVMsMayWait reports whether docs/dev/design.md lets the VMs that were shed on battery wait for the UPS as it is now.
+func (w *World) shedVMsMayWait() bool {
 	u := w.plant.ups
 	wait := silentUPSWait
 	if u.stuckAt != nil {
@@ -261,7 +261,7 @@ func (w *World) checkShutdown(n *node) {
 		return
 	}
 	if order != nil {
-		w.cloud.checkGuestsWereAsked(n)
+		w.cloud.checkVMsWereAsked(n)
 		return
 	}
 	for _, g := range w.cloud.vms {

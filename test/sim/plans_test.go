@@ -2,21 +2,21 @@ package sim
 
 import "testing"
 
-func TestOrderlyStopShutsGuestsDownAndStartsThem(t *testing.T) {
+func TestOrderlyStopShutsVMsDownAndStartsThem(t *testing.T) {
 	p := play(t, `plans
 guests 2
 prefer one n2
 at 20s battery-low for 60s
 run 5m`)
 	for _, g := range p.cloud.vms {
-		if _, stopped := p.first(0, eventGuest, g.name()+" shuts down"); !stopped {
+		if _, stopped := p.first(0, eventVM, g.name()+" shuts down"); !stopped {
 			t.Errorf("%s was not shut down", g.name())
 		}
 	}
-	p.wantEachGuestOnce()
+	p.wantEachVMOnce()
 }
 
-func TestRollMigratesGuests(t *testing.T) {
+func TestRollMigratesVMs(t *testing.T) {
 	p := play(t, `plans
 guests 2
 prefer one n2
@@ -25,8 +25,8 @@ run 6m`)
 	if _, complete := p.first(0, "roll", "is complete"); !complete {
 		t.Error("the roll is not complete")
 	}
-	p.never(0, eventGuest, "starts on", "a VM was restarted and not migrated")
-	p.wantEachGuestOnce()
+	p.never(0, eventVM, "starts on", "a VM was restarted and not migrated")
+	p.wantEachVMOnce()
 }
 
 func TestResumedRollDrainsItsNodeAgain(t *testing.T) {

@@ -75,9 +75,9 @@ func (p played) wantServed() {
 	p.t.Errorf("the front-end is down at %s, and %d of %d nodes are on", p.now, on, len(p.nodes))
 }
 
-// wantEachGuestOnce fails the test unless each VM runs on exactly one machine. Unlike the simulator's own check, it
+// wantEachVMOnce fails the test unless each VM runs on exactly one machine. Unlike the simulator's own check, it
 // does not excuse a fence device that was wrong.
-func (p played) wantEachGuestOnce() {
+func (p played) wantEachVMOnce() {
 	p.t.Helper()
 	for _, g := range p.cloud.vms {
 		if on := g.copiesOf(); len(on) != 1 {

@@ -86,7 +86,7 @@ func TestServiceWithALongStartLimitLeavesABadNode(t *testing.T) {
 func TestStandaloneHostsArePoweredOnAfterAnOutage(t *testing.T) {
 	p := play(t, "plans\nguests 1\nhosts 8\nhosts-on-ups\nprefer one n2\nat 20s battery-low for 120s\nrun 15m")
 	p.wantServed()
-	p.wantEachGuestOnce()
+	p.wantEachVMOnce()
 }
 
 // The node is undrained during the start after an outage, before the front-end runs.
@@ -109,7 +109,7 @@ func TestDrainedHostIsEnabledAfterAnOutage(t *testing.T) {
 
 // A failing power supply: the host boots, and dies with its BMC before sshd is up. That boot proves that its VMs have stopped.
 func TestVMsRestartIfTheirHostDiesRightAfterItsBoot(t *testing.T) {
-	play(t, "guests 2\nhosts 1\nprefer one n2\nat 20s pull-plug h1 for 10s\nat 33s pull-plug h1\nrun 8m").wantEachGuestOnce()
+	play(t, "guests 2\nhosts 1\nprefer one n2\nat 20s pull-plug h1 for 10s\nat 33s pull-plug h1\nrun 8m").wantEachVMOnce()
 }
 
 // h1 is dead and cut off, and its VM has moved before the snapshot. After a rollback h2 loses its power. Its BMC works.
@@ -117,7 +117,7 @@ func TestHostThatIsCutOffDoesNotSuspendRestartsAfterARollback(t *testing.T) {
 	for _, loss := range []string{"pull-plug", "power-cut"} { // the second one is a control
 		t.Run(loss, func(t *testing.T) {
 			p := play(t, "guests 1\nhosts 2\nprefer one n2\nat 20s "+loss+" h1\nat 100s ask-snapshot one before\nat 120s ask-rollback one before\nat 200s power-cut h2\nrun 8m")
-			p.wantEachGuestOnce()
+			p.wantEachVMOnce()
 		})
 	}
 }
@@ -134,11 +134,11 @@ func TestNodeIsNotRemovedWhileVMsDependOnIt(t *testing.T) {
 	if len(results) != 2 || !strings.Contains(fmt.Sprint(results[0]), "VMs depend on n3: vm2") || results[1] != nil {
 		t.Errorf("got %v, want a refusal that names vm2, and then a removal", results)
 	}
-	p.wantEachGuestOnce()
+	p.wantEachVMOnce()
 }
 
 func TestVMsRestartAfterTheDocumentHasExcludedTheHolder(t *testing.T) {
-	w := guestWorld(t, "guests-after 15", 10*time.Second)
+	w := vmWorld(t, "guests-after 15", 10*time.Second)
 	w.configure(w.nodes[0], func(spec *core.Spec) { spec.Services[0].Nodes = []core.NodeName{"n1", "n3"} })
 	w.Run(w.now + 10*time.Second)
 	w.strike(Act{Command: "pull-plug", Where: "n3"})
@@ -150,7 +150,7 @@ func TestVMsRestartAfterTheDocumentHasExcludedTheHolder(t *testing.T) {
 
 func TestHostThatStaysOffIsAProblemAfterItsVMsHaveMoved(t *testing.T) {
 	p := play(t, "guests 1\nhosts 1\nat 60s power-cut h1\nrun 3m")
-	p.wantEachGuestOnce()
+	p.wantEachVMOnce()
 	if !p.isAdvised("keepone power on h1") {
 		t.Errorf("the status does not advise the power-on: %+v", p.status().Problems)
 	}

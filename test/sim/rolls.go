@@ -22,7 +22,7 @@ func withUnmovableVMs(shape Shape, first Act) []Act {
 	if shape.Guests == 0 || !strings.HasPrefix(first.Command, "ask-roll") || rng.IntN(2) == 0 {
 		return []Act{first}
 	}
-	const lockAdmin = 2 // see guestLocked. This lock forbids a migration, and allows a shutdown
+	const lockAdmin = 2 // see vmLocked. This lock forbids a migration, and allows a shutdown
 	var acts []Act
 	for range 2 {
 		name, _ := drawMachine(rng, shape)

@@ -31,7 +31,7 @@ func TestRollEndsNoVMWhileTheFrontEndIsStopped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, cluster+c.script)
 			p.wantEvent(c.kind, "the front-end is stopped")
-			p.wantEachGuestOnce()
+			p.wantEachVMOnce()
 		})
 	}
 }
@@ -50,7 +50,7 @@ run 70s`, func(w *World) {
 		})
 	})
 	p.wantEvent(eventRefused, "OpenNebula does not list it")
-	p.wantEachGuestOnce()
+	p.wantEachVMOnce()
 }
 
 func TestSecondRollWaitsForANodeThatShutsDown(t *testing.T) {
@@ -93,11 +93,11 @@ func TestRollWithAnUnmovableVM(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, cluster+"at 20s ask-roll-unmovable\nrun 3m", c.event)
 			p.wantEvent("roll", c.ended)
-			p.wantEvent(eventGuest, "vm0 shuts down on n1")
-			p.never(0, eventGuest, "vm1 shuts down", "a VM that can migrate was shut down")
-			start, _ := p.first(0, eventGuest, "vm0 starts on n1")
-			p.never(start.At+1, eventGuest, "starts on", "a second start")
-			p.wantEachGuestOnce()
+			p.wantEvent(eventVM, "vm0 shuts down on n1")
+			p.never(0, eventVM, "vm1 shuts down", "a VM that can migrate was shut down")
+			start, _ := p.first(0, eventVM, "vm0 starts on n1")
+			p.never(start.At+1, eventVM, "starts on", "a second start")
+			p.wantEachVMOnce()
 		})
 	}
 }

@@ -22,7 +22,7 @@ type hostFence struct {
 	lifelessAt  time.Duration // when it last showed no sign of life; 0: never
 	unsentUntil time.Duration // until then its kernel sends the requests of a destroyed VM
 	clearedAt   time.Duration // when an operator last removed its entries; 0: never
-	exposed     []*guest      // whose old copies that operator has unblocked
+	exposed     []*simVM      // whose old copies that operator has unblocked
 
 	// The newest period in which keepone could check its addresses, without the skipped time.
 	wellSince, wellUntil time.Duration
@@ -44,16 +44,16 @@ func (d *daemon) storageFences() access.StorageFences {
 }
 
 // isBlocked reports whether the process has disks on Ceph, and is on the blocklist.
-func (p *guestCopy) isBlocked() bool { return len(p.disks) > 0 && p.n.w.ceph.banned(p.client) }
+func (p *vmCopy) isBlocked() bool { return len(p.disks) > 0 && p.n.w.ceph.banned(p.client) }
 
 // hasLostDisks reports whether the process is of no use to its user any more.
-func (p *guestCopy) hasLostDisks() bool { return p.hasIOErrors || p.isBlocked() }
+func (p *vmCopy) hasLostDisks() bool { return p.hasIOErrors || p.isBlocked() }
 
 // reachesCeph reports whether the process can send requests now.
-func (p *guestCopy) reachesCeph() bool { return p.runs() && p.n.alive() && p.n.w.net.reachesCeph(p.n) }
+func (p *vmCopy) reachesCeph() bool { return p.runs() && p.n.alive() && p.n.w.net.reachesCeph(p.n) }
 
 // respondsToCeph reports whether the process acknowledges a notification.
-func (p *guestCopy) respondsToCeph() bool {
+func (p *vmCopy) respondsToCeph() bool {
 	return len(p.disks) > 0 && p.reachesCeph() && !p.hasLostDisks()
 }
 
@@ -65,7 +65,7 @@ func (c *cloud) useDisks() {
 			case p.hasIOErrors || !p.reachesCeph():
 			case p.isBlocked():
 				p.hasIOErrors = true
-				c.w.note(eventGuest, "%s gets I/O errors on %s", g.name(), p.n.name)
+				c.w.note(eventVM, "%s gets I/O errors on %s", g.name(), p.n.name)
 			default:
 				p.watchedAt = c.w.now
 			}
@@ -77,8 +77,8 @@ var storageFenceCommands = []command{
 	{name: "pull-plug", begin: pullPlug},
 	{name: "unreachable", begin: unreachable(isolate)},
 	{name: "reaches-only-ceph", begin: unreachable(cutFromPeers)},
-	{name: "vm-never-writes", begin: ofGuest(guestNeverWrites)},
-	{name: "vm-writes-elsewhere", begin: ofGuest(guestWritesElsewhere)},
+	{name: "vm-never-writes", begin: ofVM(vmNeverWrites)},
+	{name: "vm-writes-elsewhere", begin: ofVM(vmWritesElsewhere)},
 	{name: "unblock-refused", begin: unblockRefused},
 	{name: "blocklist-cleared", begin: blocklistCleared},
 }
@@ -111,15 +111,15 @@ func unreachable(cutLinks func(*World, *node, Act) func()) func(*World, *node, A
 	}
 }
 
-func guestNeverWrites(c *cloud, g *guest, _ Act) func() {
+func vmNeverWrites(c *cloud, g *simVM, _ Act) func() {
 	for _, name := range g.d.Needs.Images {
-		*c.disks[name] = guestDisk{}
+		*c.disks[name] = vmDisk{}
 	}
 	return nil
 }
 
-// guestWritesElsewhere gives a VM a disk on NFS, until the cluster has settled after the episode.
-func guestWritesElsewhere(c *cloud, g *guest, _ Act) func() {
+// vmWritesElsewhere gives a VM a disk on NFS, until the cluster has settled after the episode.
+func vmWritesElsewhere(c *cloud, g *simVM, _ Act) func() {
 	return c.w.affect(!c.hostOf(g).isFenced, func() { g.writesOutsideCeph = true })
 }
 

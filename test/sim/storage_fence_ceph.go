@@ -262,7 +262,7 @@ func (c *cloud) block(block pkgceph.HostBlock) {
 				p.wasFenced = true
 			}
 		}
-		c.noteLostGuests(h.n)
+		c.noteLostVMs(h.n)
 	}
 	epoch := w.ceph.ban(block.Clients)
 	for _, address := range block.Addresses {

@@ -21,22 +21,22 @@ const (
 )
 
 // isRefusedByOSDs reports whether the OSDs with the disks of VMs know an entry for the process.
-func (c *cloud) isRefusedByOSDs(p *guestCopy) bool {
+func (c *cloud) isRefusedByOSDs(p *vmCopy) bool {
 	isKnown := func(entry *listing) bool { return entry.isListed() && entry.since <= c.osdmap }
 	return isKnown(c.w.ceph.blocklist[p.client]) || isKnown(c.w.ceph.addressEntry(p.client))
 }
 
 // canWrite reports whether a process can change the VM's data, now or when its machine continues.
-func (c *cloud) canWrite(g *guest, p *guestCopy) bool {
+func (c *cloud) canWrite(g *simVM, p *vmCopy) bool {
 	writesOnlyToCeph := len(p.disks) > 0 && !g.writesOutsideCeph && !g.hasTPM
 	return p.runs() && (!writesOnlyToCeph || !c.isRefusedByOSDs(p))
 }
 
 // isExposed reports whether an operator has unblocked the VM's old host, too late for keepone to notice.
-func (c *cloud) isExposed(g *guest, n *node) bool { return slices.Contains(c.hosts[n.id].exposed, g) }
+func (c *cloud) isExposed(g *simVM, n *node) bool { return slices.Contains(c.hosts[n.id].exposed, g) }
 
 // excuseByClearing is called for the command that moves a VM. A later command is checked as always.
-func (c *cloud) excuseByClearing(g *guest) {
+func (c *cloud) excuseByClearing(g *simVM) {
 	for _, h := range c.hosts {
 		if h.isFenced && h.clearedAt != 0 && c.w.now-h.clearedAt <= verificationLasts {
 			h.exposed = append(h.exposed, g)
@@ -66,7 +66,7 @@ func (c *cloud) showsLife(h *cloudHost) bool {
 	if n.prompt() && w.hasLeader() && w.raft.leader.prompt() && w.net.connected(w.raft.leader, n) {
 		return true
 	}
-	return slices.ContainsFunc(c.vms, func(g *guest) bool {
+	return slices.ContainsFunc(c.vms, func(g *simVM) bool {
 		return c.hostOf(g) == h && c.runsWell(g) && g.copyOn(n).respondsToCeph()
 	})
 }
@@ -102,7 +102,7 @@ func (c *cloud) checkUnblock(h *cloudHost) {
 }
 
 // checkDestroy checks that a release destroys only what the fence has affected.
-func (c *cloud) checkDestroy(g *guest, p *guestCopy) {
+func (c *cloud) checkDestroy(g *simVM, p *vmCopy) {
 	c.w.checks.doesNoHarm("%s is destroyed on %s", g.name(), p.n.name)
 	if !p.wasFenced {
 		c.w.checks.breaks("%s is destroyed on %s, and was never cut off from Ceph", g.name(), p.n.name)
@@ -148,14 +148,14 @@ func (c *cloud) watchWellHosts() {
 }
 
 // isDown reports whether the VM has no process, or only ones that a storage fence has replaced or should replace.
-func (c *cloud) isDown(g *guest) bool {
-	return !slices.ContainsFunc(g.copies, func(p *guestCopy) bool {
+func (c *cloud) isDown(g *simVM) bool {
+	return !slices.ContainsFunc(g.copies, func(p *vmCopy) bool {
 		return p.runs() && !p.hasLostDisks() && !c.couldCutOff(c.hosts[p.n.id])
 	})
 }
 
 // gainsFromStorageFence reports whether the VM may start elsewhere once its host is cut off.
-func (g *guest) gainsFromStorageFence() bool {
+func (g *simVM) gainsFromStorageFence() bool {
 	return len(g.d.Needs.Images) > 0 && !g.writesOutsideCeph && !g.hasTPM && g.d.State == oned.StateActive
 }
 

@@ -109,7 +109,7 @@ func (f fencedHost) Kill(ctx context.Context, listed libvirt.Writers) error {
 	}
 	for _, d := range slices.Clone(f.h.deployments) {
 		if slices.Contains(listed.Deployments, d.id) {
-			f.c.w.note(eventGuest, "the deployment of %s is killed on %s", d.g.name(), f.h.n.name)
+			f.c.w.note(eventVM, "the deployment of %s is killed on %s", d.g.name(), f.h.n.name)
 			d.exit(false)
 		}
 	}
@@ -123,11 +123,11 @@ func (f fencedHost) Kill(ctx context.Context, listed libvirt.Writers) error {
 }
 
 // destroy kills a copy. The process keeps its locks, because Ceph refuses it.
-func (c *cloud) destroy(g *guest, p *guestCopy) {
+func (c *cloud) destroy(g *simVM, p *vmCopy) {
 	w, h := c.w, c.hosts[p.n.id]
-	w.note(eventGuest, "%s is destroyed on %s", g.name(), p.n.name)
+	w.note(eventVM, "%s is destroyed on %s", g.name(), p.n.name)
 	c.checkDestroy(g, p)
-	g.copies = slices.DeleteFunc(g.copies, func(other *guestCopy) bool { return other == p })
+	g.copies = slices.DeleteFunc(g.copies, func(other *vmCopy) bool { return other == p })
 	if !p.hasIOErrors {
 		h.unsentUntil = max(h.unsentUntil, w.now+w.between(0, longestRetransmit))
 	}

@@ -40,7 +40,7 @@ func (p played) wantMoved(lost core.NodeName, vms ...int) {
 	p.t.Helper()
 	for _, vm := range vms {
 		g := p.cloud.vms[vm]
-		worksElsewhere := func(c *guestCopy) bool { return c.n.name != lost && c.respondsToCeph() }
+		worksElsewhere := func(c *vmCopy) bool { return c.n.name != lost && c.respondsToCeph() }
 		if !slices.ContainsFunc(g.copies, worksElsewhere) {
 			p.t.Errorf("at %s %s", p.now, p.cloud.standing(g))
 		}
@@ -79,7 +79,7 @@ func TestStorageFenceIsRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, fenceCluster+c.script+"\nrun 40s")
 			p.never(0, eventBlocklist, "", "nothing may be blocked")
-			p.never(0, eventGuest, "", "the VMs have to wait")
+			p.never(0, eventVM, "", "the VMs have to wait")
 			p.wantEvent("guests", c.cause)
 		})
 	}
@@ -98,7 +98,7 @@ func TestStorageFenceIsReleased(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, fenceCluster+c.script+"\nrun 85s")
-			p.wantEvent(eventGuest, c.event)
+			p.wantEvent(eventVM, c.event)
 			p.wantReleased()
 		})
 	}
@@ -116,7 +116,7 @@ func TestStorageFenceOfAHostThatReturnsInTheMiddle(t *testing.T) {
 // The host continues just after the entries have landed, so the start of vm4 fails before a pass has seen the fence.
 func TestStorageFenceRepeatsAStartThatItHasBroken(t *testing.T) {
 	p := play(t, fenceCluster+"at 9s vm-restarts n3\nat 10s unreachable n3 for 15520ms\nat 25s ask-maintenance 5s\nrun 60s")
-	p.wantEvent(eventGuest, "the deployment of vm4 is killed on n3")
+	p.wantEvent(eventVM, "the deployment of vm4 is killed on n3")
 	p.wantReleased()
 }
 
@@ -144,30 +144,30 @@ func TestStorageFenceThatLandsLate(t *testing.T) {
 // A node that reaches Ceph and no other node learns of its fence from the blocklist.
 func TestStorageFenceIsNoticedWithoutALeader(t *testing.T) {
 	p := play(t, fenceCluster+"at 10s reaches-only-ceph n3\nat 10s pause n3 for 25s\nrun 45s")
-	p.wantEvent(eventGuest, "vm4 is destroyed on n3")
+	p.wantEvent(eventVM, "vm4 is destroyed on n3")
 	p.never(0, eventBlocklist, "unblocked", "n3 is still silent")
 }
 
 // Each case does wrong what keepone does right.
 func TestNoticesAWrongStorageFence(t *testing.T) {
 	block := func(c *cloud, h *cloudHost) { c.block(pkgceph.HostBlock{Addresses: addressesOf(h.n)}) }
-	for want, harm := range map[string]func(*cloud, *cloudHost, *guest){
-		"has shown life all the time": func(c *cloud, h *cloudHost, _ *guest) { c.checkBlock(h) },
-		"was never cut off":           func(c *cloud, h *cloudHost, g *guest) { c.destroy(g, g.copyOn(h.n)) },
-		"has an old copy of vm4": func(c *cloud, h *cloudHost, _ *guest) {
+	for want, harm := range map[string]func(*cloud, *cloudHost, *simVM){
+		"has shown life all the time": func(c *cloud, h *cloudHost, _ *simVM) { c.checkBlock(h) },
+		"was never cut off":           func(c *cloud, h *cloudHost, g *simVM) { c.destroy(g, g.copyOn(h.n)) },
+		"has an old copy of vm4": func(c *cloud, h *cloudHost, _ *simVM) {
 			block(c, h)
 			c.unblock(addressesOf(h.n))
 		},
-		"is still deploying vm0": func(c *cloud, h *cloudHost, _ *guest) {
+		"is still deploying vm0": func(c *cloud, h *cloudHost, _ *simVM) {
 			(&deployment{c: c, g: c.vms[0], h: h}).arrive(time.Second)
 			block(c, h)
 			c.unblock(addressesOf(h.n))
 		},
-		"vm4 starts on n1, and runs on n3": func(c *cloud, h *cloudHost, g *guest) { // before the OSDs have the entry
+		"vm4 starts on n1, and runs on n3": func(c *cloud, h *cloudHost, g *simVM) { // before the OSDs have the entry
 			block(c, h)
 			c.start(g, c.hosts[0].n)
 		},
-		"vm4 starts on n2, and runs on n3": func(c *cloud, h *cloudHost, g *guest) {
+		"vm4 starts on n2, and runs on n3": func(c *cloud, h *cloudHost, g *simVM) {
 			g.writesOutsideCeph = true
 			block(c, h)
 			c.w.Run(c.w.now + time.Second)
@@ -175,7 +175,7 @@ func TestNoticesAWrongStorageFence(t *testing.T) {
 		},
 	} {
 		t.Run(want, func(t *testing.T) {
-			w := guestWorld(t, "", 3*time.Second)
+			w := vmWorld(t, "", 3*time.Second)
 			harm(w.cloud, w.cloud.hosts[2], w.cloud.vms[4])
 			wantBroken(t, w, want)
 		})
@@ -183,7 +183,7 @@ func TestNoticesAWrongStorageFence(t *testing.T) {
 }
 
 func TestNoticesAMissingStorageFence(t *testing.T) {
-	w := guestWorld(t, "", 10*time.Second)
+	w := vmWorld(t, "", 10*time.Second)
 	w.configure(w.nodes[0], func(spec *core.Spec) { spec.Services[0].Guests.NoStorageFence = true })
 	w.strike(Act{Command: "unreachable", Where: "n3"})
 	w.Run(w.now + restartBound + 5*time.Second)

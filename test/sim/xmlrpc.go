@@ -200,7 +200,7 @@ func (c *cloud) vmPool() string {
 }
 
 // writeState writes what the short and the long form of a VM have in common.
-func (g *guest) writeState(b *strings.Builder) {
+func (g *simVM) writeState(b *strings.Builder) {
 	fmt.Fprintf(b, "<ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED>", g.id, g.name(), g.d.State, g.d.LCM, bit(g.d.Resched))
 	if g.d.Lock != oned.Unlocked {
 		fmt.Fprintf(b, "<LOCK><LOCKED>%d</LOCKED></LOCK>", g.d.Lock)
@@ -208,11 +208,11 @@ func (g *guest) writeState(b *strings.Builder) {
 }
 
 // xml returns the long form of a VM.
-func (g *guest) xml() string {
+func (g *simVM) xml() string {
 	var b strings.Builder
 	g.writeState(&b)
 	fmt.Fprintf(&b, "<USER_TEMPLATE><ERROR>%s</ERROR><KEEPONE_PRIORITY>%d</KEEPONE_PRIORITY></USER_TEMPLATE>", g.d.Message, g.d.Needs.Priority)
-	fmt.Fprintf(&b, "<TEMPLATE><MEMORY>%d</MEMORY>", guestMemory>>10)
+	fmt.Fprintf(&b, "<TEMPLATE><MEMORY>%d</MEMORY>", vmMemory>>10)
 	for _, disk := range g.d.Needs.Images {
 		fmt.Fprintf(&b, "<DISK><DISK_ID>0</DISK_ID><PERSISTENT>YES</PERSISTENT><TYPE>RBD</TYPE><TM_MAD>ceph</TM_MAD><SOURCE>%s</SOURCE></DISK>", disk)
 	}
@@ -227,14 +227,14 @@ func (g *guest) xml() string {
 }
 
 // migrateOnRequest carries out a live one.vm.migrate. Like OpenNebula, it starts a VM in the state UNKNOWN on the new host.
-func (c *cloud) migrateOnRequest(g *guest, to *cloudHost) error {
+func (c *cloud) migrateOnRequest(g *simVM, to *cloudHost) error {
 	if g.d.State != oned.StateActive || g.d.LCM != oned.LCMRunning || c.hostOf(g) == to {
 		return c.migrate(g, to)
 	}
 	if err := g.permits(oned.LockAdmin); err != nil {
 		return err
 	}
-	if c.offer(to).Free.Memory < guestMemory {
+	if c.offer(to).Free.Memory < vmMemory {
 		return refuse("not enough memory on %s", to.n.name)
 	}
 	c.migrateLive(g, to)

@@ -14,8 +14,8 @@ import (
 
 // This file has what a storm needs in addition if Ceph and virtual machines run on the nodes.
 
-// stormGuests is the number of virtual machines. Each one is emulated, and writes to its disk all the time.
-const stormGuests = 2
+// stormVMs is the number of virtual machines. Each one is emulated, and writes to its disk all the time.
+const stormVMs = 2
 
 // formCloud forms a cluster with virtual machines on the holder and on another node.
 func formCloud(ctx context.Context, l *lab.Lab) (subject, error) {
@@ -31,7 +31,7 @@ func formCloud(ctx context.Context, l *lab.Lab) (subject, error) {
 	if err != nil {
 		return subject{}, err
 	}
-	for _, n := range [stormGuests]*lab.Node{holder, c.AnyUp(holder)} {
+	for _, n := range [stormVMs]*lab.Node{holder, c.AnyUp(holder)} {
 		if _, err := s.Create(ctx, n, ""); err != nil {
 			return subject{}, err
 		}
@@ -46,12 +46,12 @@ func (s *storm) cloudUnhealthy(ctx context.Context) error {
 	if err != nil || slices.ContainsFunc(states, func(state int) bool { return state != cloud.HostMonitored }) {
 		return errors.Join(err, fmt.Errorf("OpenNebula's hosts have the states %v", states))
 	}
-	guests, err := s.estate.Guests(ctx)
+	vms, err := s.estate.VMs(ctx)
 	if err != nil {
 		return err
 	}
-	for _, g := range guests {
-		if g.State != cloud.GuestActive || g.LCM != cloud.GuestRunning {
+	for _, g := range vms {
+		if g.State != cloud.VMActive || g.LCM != cloud.VMRunning {
 			return fmt.Errorf("virtual machine %d has the state %d and the LCM state %d", g.ID, g.State, g.LCM)
 		}
 		if err := s.writesAgain(g.ID); err != nil {
@@ -68,19 +68,19 @@ func (s *storm) cloudUnhealthy(ctx context.Context) error {
 	return nil
 }
 
-// guestProgress is the newest write of a virtual machine.
-type guestProgress struct{ lives, wrote int }
+// vmProgress is the newest write of a virtual machine.
+type vmProgress struct{ lives, wrote int }
 
 // writesAgain returns an error unless a virtual machine has written since the first check after the last fault.
 func (s *storm) writesAgain(id int) error {
-	lives := s.GuestLives(id)
+	lives := s.VMLives(id)
 	if len(lives) == 0 {
 		return fmt.Errorf("virtual machine %d has never booted", id)
 	}
-	now := guestProgress{len(lives), lives[len(lives)-1].Wrote}
-	first, wasChecked := s.guestsAtRepair[id]
+	now := vmProgress{len(lives), lives[len(lives)-1].Wrote}
+	first, wasChecked := s.vmsAtRepair[id]
 	if !wasChecked {
-		s.guestsAtRepair[id] = now
+		s.vmsAtRepair[id] = now
 	}
 	if !wasChecked || now == first || now.wrote == 0 {
 		return fmt.Errorf("virtual machine %d has not written since the repair", id)
@@ -88,13 +88,13 @@ func (s *storm) writesAgain(id int) error {
 	return nil
 }
 
-// judgeGuests adds the virtual machines that have lost a write or have run twice to the verdict.
-func (s *storm) judgeGuests(ctx context.Context, v *verdict) {
+// judgeVMs adds the virtual machines that have lost a write or have run twice to the verdict.
+func (s *storm) judgeVMs(ctx context.Context, v *verdict) {
 	boots := 0
 	for _, id := range s.estate.All {
-		boots += len(s.GuestLives(id))
+		boots += len(s.VMLives(id))
 	}
-	s.tell.Say("%d virtual machines were restarted %d times", stormGuests, boots-stormGuests)
+	s.tell.Say("%d virtual machines were restarted %d times", stormVMs, boots-stormVMs)
 	if err := s.estate.NothingBroken(ctx); err != nil {
 		v.Broken = v.Broken || errors.Is(err, lab.ErrBroken)
 		v.Violations = append(v.Violations, err.Error())

@@ -73,7 +73,7 @@ func (o chaosOrders) run(ctx context.Context, host *lab.Host, file string) error
 	}
 	defer func() { _ = os.RemoveAll(work) }()
 	if o.site().cloud {
-		if err := lab.PrepareGuests(ctx, work); err != nil {
+		if err := lab.PrepareVMs(ctx, work); err != nil {
 			return err
 		}
 	}

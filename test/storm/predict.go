@@ -128,7 +128,7 @@ func (s *storm) compare(ctx context.Context, f *forecast, struck time.Time) {
 		if vm.Host != f.lost.Name {
 			continue
 		}
-		runs := harness.Await(ctx, s.site.well+f.patience(), "a restart", func() error { return s.estate.AwaitGuests(ctx, []int{vm.ID}, f.lost) }) == nil
+		runs := harness.Await(ctx, s.site.well+f.patience(), "a restart", func() error { return s.estate.AwaitVMs(ctx, []int{vm.ID}, f.lost) }) == nil
 		s.count(fmt.Sprintf("vm list on VM %d (%s %v)", vm.ID, vm.Protection, vm.Reasons), vm.UnpluggedTarget != "" || (!f.isUnplugged && vm.Target != ""), runs)
 		survives = survives && runs
 	}

@@ -40,7 +40,7 @@ type storm struct {
 	unexplained []string // errors in the history
 	explained   []explanation
 
-	guestsAtRepair map[int]guestProgress // by virtual machine
+	vmsAtRepair map[int]vmProgress // by virtual machine
 
 	diskHangs map[*lab.Node]bool
 	full      bool // the pool refuses writes
@@ -212,7 +212,7 @@ func (s *storm) later(args ...string) { s.undo = append(s.undo, args) }
 // wrong at the end.
 func (s *storm) awaitWell(ctx context.Context, repaired time.Time) error {
 	helped := false
-	s.guestsAtRepair = map[int]guestProgress{}
+	s.vmsAtRepair = map[int]vmProgress{}
 	for {
 		began := time.Now()
 		s.repair(ctx)

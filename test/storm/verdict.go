@@ -100,7 +100,7 @@ func (s *storm) judge(ctx context.Context) (verdict, error) {
 	turns, _ := s.WriteSpans()
 	if s.site.cloud {
 		turns = ofFirstImage(turns)
-		s.judgeGuests(ctx, &v)
+		s.judgeVMs(ctx, &v)
 	}
 	wrong := ungranted(past, turns, s.began, s.site.clocks, s.nodeOf)
 	strange := slices.Concat(wrong, unarrived(past, s.epoch, s.users.Acked(), s.site.arrived))

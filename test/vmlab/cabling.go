@@ -54,9 +54,9 @@ func connect(device string, trunk *trunk, paths [lab.Cables]string) (*cabling, e
 		}
 	}
 	for i := range c.ends {
-		c.wg.Go(func() { c.fromGuest(i) })
+		c.wg.Go(func() { c.fromVM(i) })
 	}
-	c.wg.Go(c.toGuest)
+	c.wg.Go(c.toVM)
 	c.wg.Go(c.greet)
 	return c, nil
 }
@@ -98,8 +98,8 @@ func (c *cabling) close() error {
 	return errors.Join(errs...)
 }
 
-// fromGuest carries the frames of one cable until qemu ends.
-func (c *cabling) fromGuest(cable int) {
+// fromVM carries the frames of one cable until qemu ends.
+func (c *cabling) fromVM(cable int) {
 	conn, err := c.ends[cable].listener.Accept()
 	if err != nil { // closed
 		return
@@ -114,7 +114,7 @@ func (c *cabling) fromGuest(cable int) {
 		if err != nil {
 			return
 		}
-		forward, answer := c.trunk.fromGuest(cable, frame, time.Now())
+		forward, answer := c.trunk.fromVM(cable, frame, time.Now())
 		if forward != nil {
 			_, _ = c.port.Write(forward) // a full queue drops frames, as a switch does
 		}
@@ -151,8 +151,8 @@ func (c *cabling) send(cable int, frame []byte) {
 	}
 }
 
-// toGuest carries the frames from the lab's network until the port is closed.
-func (c *cabling) toGuest() {
+// toVM carries the frames from the lab's network until the port is closed.
+func (c *cabling) toVM() {
 	buffer := make([]byte, maxFrame)
 	for {
 		n, err := c.port.Read(buffer)
@@ -167,7 +167,7 @@ func (c *cabling) toGuest() {
 				continue
 			}
 		}
-		frame, cables := c.trunk.toGuest(buffer[:n], time.Now())
+		frame, cables := c.trunk.toVM(buffer[:n], time.Now())
 		for _, cable := range cables {
 			c.send(cable, frame)
 		}

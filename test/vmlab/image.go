@@ -95,7 +95,7 @@ func digest(parts ...string) string {
 	return hex.EncodeToString(h.Sum(nil))[:16]
 }
 
-func guestFile(name string) string {
+func vmFile(name string) string {
 	text, err := guest.ReadFile("guest/" + name)
 	if err != nil {
 		panic("read " + name + ": " + err.Error()) // it is embedded
@@ -123,7 +123,7 @@ func (b *builder) image(ctx context.Context) (image, error) {
 	if err != nil {
 		return image{}, fmt.Errorf("read package: %w", err)
 	}
-	inputs := []string{recipe, b.suite, guestFile("packages.txt"), strings.Join(depends, ",")}
+	inputs := []string{recipe, b.suite, vmFile("packages.txt"), strings.Join(depends, ",")}
 	for _, path := range b.apt {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -134,7 +134,7 @@ func (b *builder) image(ctx context.Context) (image, error) {
 	base := filepath.Join(b.cache, "base-"+digest(inputs...))
 	furnishing := []string{base, string(packed)}
 	for _, name := range []string{"init", "masked.txt", "ready.service", "coldplug.conf", "unused-generators.txt", "unused-profiles.txt"} {
-		furnishing = append(furnishing, guestFile(name))
+		furnishing = append(furnishing, vmFile(name))
 	}
 	layer := filepath.Join(b.cache, "image-"+digest(furnishing...))
 	im := image{filepath.Join(layer, "vmlinuz"), filepath.Join(layer, "initrd"), filepath.Join(layer, "disk"), filepath.Join(layer, "id")}
@@ -193,7 +193,7 @@ func (b *builder) makeBase(ctx context.Context, base string, depends []string) e
 	if err := errors.Join(lab.RemoveTree(base), os.MkdirAll(base, 0o700)); err != nil {
 		return fmt.Errorf("make base image: %w", err)
 	}
-	include := append(strings.Fields(guestFile("packages.txt")), depends...)
+	include := append(strings.Fields(vmFile("packages.txt")), depends...)
 	argv := []string{
 		"mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", "--include=" + strings.Join(include, ","),
 		`--aptopt=Apt::Install-Recommends "false"`, "--dpkgopt=force-unsafe-io",
@@ -286,11 +286,11 @@ func furnish(root, publicKey string) error {
 		"etc/hosts":                            hosts.String(),
 		"etc/machine-id":                       "",
 		"etc/systemd/journald.conf.d/lab.conf": "[Journal]\nStorage=persistent\nRateLimitBurst=0\nAudit=no\nSyncIntervalSec=1s\n",
-		"etc/systemd/system/lab-ready.service": guestFile("ready.service"),
+		"etc/systemd/system/lab-ready.service": vmFile("ready.service"),
 		"etc/sysctl.d/lab.conf":                "kernel.sysrq = 1\n",
 		"etc/lvm/lvmlocal.conf":                "",
 
-		"etc/systemd/system/systemd-udev-trigger.service.d/lab.conf": guestFile("coldplug.conf"),
+		"etc/systemd/system/systemd-udev-trigger.service.d/lab.conf": vmFile("coldplug.conf"),
 	}
 	for path, text := range files {
 		full := filepath.Join(root, path)
@@ -315,16 +315,16 @@ func furnish(root, publicKey string) error {
 		"multi-user.target.wants/lab-ready.service": "../lab-ready.service",
 		"default.target": "/lib/systemd/system/multi-user.target",
 	}
-	for _, unit := range strings.Fields(guestFile("masked.txt")) {
+	for _, unit := range strings.Fields(vmFile("masked.txt")) {
 		links[unit] = "/dev/null"
 	}
 	// systemd runs its generators at each boot and each reload.
-	for _, generator := range strings.Fields(guestFile("unused-generators.txt")) {
+	for _, generator := range strings.Fields(vmFile("unused-generators.txt")) {
 		links["../system-generators/"+generator] = "/dev/null"
 	}
 	// An emulated machine would spend half of its first boot on compiling these AppArmor profiles. A container
 	// with a generated profile uses none of them.
-	for _, profile := range strings.Fields(guestFile("unused-profiles.txt")) {
+	for _, profile := range strings.Fields(vmFile("unused-profiles.txt")) {
 		links["../../apparmor.d/disable/"+profile] = "../" + profile
 	}
 	// Debian's packages start both at boot. In the lab an operator enables them after their

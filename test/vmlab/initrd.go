@@ -114,7 +114,7 @@ func writeInitrd(ctx context.Context, path, root, modules string, files []string
 	for _, dir := range []string{"bin", "modules", "proc", "sys", "dev", "new"} {
 		c.entry(dir, 0o40755, nil)
 	}
-	c.entry("init", 0o100755, []byte(guestFile("init")))
+	c.entry("init", 0o100755, []byte(vmFile("init")))
 	c.copy("bin/busybox", filepath.Join(root, "bin/busybox"))
 	for i, file := range files {
 		text, err := readModule(ctx, filepath.Join(modules, file))

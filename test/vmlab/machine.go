@@ -52,7 +52,7 @@ func newMachine(n *lab.Node) (lab.Backend, error) {
 		return nil, err
 	}
 	m := &machine{
-		node: n, image: p.Image, accelArgs: p.accelArgs(), isEmulated: p.Accel != kvm, memoryMB: p.Memory.GuestMB,
+		node: n, image: p.Image, accelArgs: p.accelArgs(), isEmulated: p.Accel != kvm, memoryMB: p.Memory.VMMB,
 		dir: filepath.Join(n.State, "vm"), unwatch: func() {},
 	}
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {

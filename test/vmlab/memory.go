@@ -15,8 +15,8 @@ const enough = 4 << 30
 
 // The smallest guest has room for systemd, keeponed, the container and Ceph's client. Pacemaker and corosync need more.
 const (
-	minGuestMB = 640
-	maxGuestMB = 1024
+	minVMMB = 640
+	maxVMMB = 1024
 )
 
 // The emulator caches the code that it has translated, and discards the whole cache when it is full. The guest then stalls
@@ -26,8 +26,8 @@ const (
 	maxCodeCacheMB = 1024
 )
 
-// mostGuests is the number of machines in the largest case.
-const mostGuests = 4
+// mostVMs is the number of machines in the largest case.
+const mostVMs = 4
 
 // freeMemory returns the free bytes of the machine, or the limit of the container around this process if that is lower.
 func freeMemory(meminfo string, limits ...string) (int, error) {
@@ -53,7 +53,7 @@ func freeMemory(meminfo string, limits ...string) (int, error) {
 
 // memorySizes are those of one machine.
 type memorySizes struct {
-	GuestMB     int
+	VMMB        int
 	CodeCacheMB int
 }
 
@@ -62,9 +62,9 @@ func sizesFor(free int) (memorySizes, error) {
 	if free < enough {
 		return memorySizes{}, fmt.Errorf("%w: three virtual machines need %d MB of free memory, %d are there", lab.ErrUnsupported, enough>>20, free>>20)
 	}
-	spareMB := ((free - enough) >> 20) / mostGuests
+	spareMB := ((free - enough) >> 20) / mostVMs
 	return memorySizes{
-		GuestMB:     min(minGuestMB+spareMB/2, maxGuestMB),
+		VMMB:        min(minVMMB+spareMB/2, maxVMMB),
 		CodeCacheMB: min(minCodeCacheMB+spareMB/2, maxCodeCacheMB),
 	}, nil
 }

@@ -19,7 +19,7 @@ func TestSizesFollowFreeMemory(t *testing.T) {
 		return path
 	}
 	much, little := file("MemTotal: 9 kB\nMemAvailable:   16000000 kB\n"), file("MemAvailable: 3000000 kB\n")
-	largest := memorySizes{GuestMB: 1024, CodeCacheMB: 1024}
+	largest := memorySizes{VMMB: 1024, CodeCacheMB: 1024}
 	for name, c := range map[string]struct {
 		meminfo, limit string
 		want           memorySizes
@@ -29,8 +29,8 @@ func TestSizesFollowFreeMemory(t *testing.T) {
 		"little":           {meminfo: little, limit: "/none", wantErr: lab.ErrUnsupported},
 		"no limit":         {meminfo: much, limit: file("max\n"), want: largest},
 		"limited to 2 GB":  {meminfo: much, limit: file("2000000000\n"), wantErr: lab.ErrUnsupported},
-		"limited to 4 GiB": {meminfo: much, limit: file("4294967296\n"), want: memorySizes{GuestMB: 640, CodeCacheMB: 192}},
-		"limited to 5 GiB": {meminfo: much, limit: file("5368709120\n"), want: memorySizes{GuestMB: 768, CodeCacheMB: 320}},
+		"limited to 4 GiB": {meminfo: much, limit: file("4294967296\n"), want: memorySizes{VMMB: 640, CodeCacheMB: 192}},
+		"limited to 5 GiB": {meminfo: much, limit: file("5368709120\n"), want: memorySizes{VMMB: 768, CodeCacheMB: 320}},
 	} {
 		free, err := freeMemory(c.meminfo, c.limit)
 		if err != nil {

@@ -61,8 +61,8 @@ func (t *trunk) plug(cable int, in bool) {
 	}
 }
 
-// fromGuest returns the frame for the lab's network, and the answer to the guest, or nil.
-func (t *trunk) fromGuest(cable int, frame []byte, now time.Time) (forward, answer []byte) {
+// fromVM returns the frame for the lab's network, and the answer to the guest, or nil.
+func (t *trunk) fromVM(cable int, frame []byte, now time.Time) (forward, answer []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.in[cable] || len(frame) < etherHeader {
@@ -87,8 +87,8 @@ func (t *trunk) fromGuest(cable int, frame []byte, now time.Time) (forward, answ
 	return frame, nil
 }
 
-// toGuest returns the frame as the guest gets it, and the cables that carry it.
-func (t *trunk) toGuest(frame []byte, now time.Time) (out []byte, cables []int) {
+// toVM returns the frame as the guest gets it, and the cables that carry it.
+func (t *trunk) toVM(frame []byte, now time.Time) (out []byte, cables []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(frame) < etherHeader {

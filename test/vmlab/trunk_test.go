@@ -25,7 +25,7 @@ func greetAll(t *testing.T, trunk *trunk, now time.Time) {
 	for cable := range lab.Cables {
 		hello := lacpMessage{Actor: lacpPort{System: [6]byte{0x52, 0x54}, Key: 9, Port: uint16(cable + 1), State: lacpActive | lacpAggregatable}}
 		for range 3 {
-			_, answer := trunk.fromGuest(cable, hello.frame(), now)
+			_, answer := trunk.fromVM(cable, hello.frame(), now)
 			if answer == nil {
 				break
 			}
@@ -42,16 +42,16 @@ func greetAll(t *testing.T, trunk *trunk, now time.Time) {
 func TestChannel(t *testing.T) {
 	t.Parallel()
 	trunk := newTrunk(lab.Trunk{LACP: true})
-	if _, cables := trunk.toGuest(frameFrom(1, 2, ""), began); len(cables) != 0 {
+	if _, cables := trunk.toVM(frameFrom(1, 2, ""), began); len(cables) != 0 {
 		t.Errorf("cables %v are used without an agreement", cables)
 	}
-	if forward, _ := trunk.fromGuest(0, frameFrom(2, 1, ""), began); forward != nil {
+	if forward, _ := trunk.fromVM(0, frameFrom(2, 1, ""), began); forward != nil {
 		t.Error("a frame passed without an agreement")
 	}
 	greetAll(t, trunk, began)
 	used := map[int]bool{}
 	for sender := range byte(8) {
-		_, cables := trunk.toGuest(frameFrom(sender, 2, ""), began)
+		_, cables := trunk.toVM(frameFrom(sender, 2, ""), began)
 		if len(cables) != 1 {
 			t.Fatalf("a frame is sent on cables %v, not on one", cables)
 		}
@@ -62,14 +62,14 @@ func TestChannel(t *testing.T) {
 	}
 	trunk.plug(1, false)
 	for sender := range byte(8) {
-		if _, cables := trunk.toGuest(frameFrom(sender, 2, ""), began); !slices.Equal(cables, []int{0}) {
+		if _, cables := trunk.toVM(frameFrom(sender, 2, ""), began); !slices.Equal(cables, []int{0}) {
 			t.Errorf("cables %v carry a frame, cable 1 is unplugged", cables)
 		}
 	}
-	if forward, _ := trunk.fromGuest(1, frameFrom(2, 1, ""), began); forward != nil {
+	if forward, _ := trunk.fromVM(1, frameFrom(2, 1, ""), began); forward != nil {
 		t.Error("a frame came from an unplugged cable")
 	}
-	if _, cables := trunk.toGuest(frameFrom(1, 2, ""), began.Add(lacpLifetime)); len(cables) != 0 {
+	if _, cables := trunk.toVM(frameFrom(1, 2, ""), began.Add(lacpLifetime)); len(cables) != 0 {
 		t.Errorf("cables %v are used though the host is silent", cables)
 	}
 }
@@ -80,19 +80,19 @@ func TestSeparatePorts(t *testing.T) {
 	trunk := newTrunk(lab.Trunk{})
 	expect := func(want ...int) {
 		t.Helper()
-		if _, cables := trunk.toGuest(frameFrom(1, 2, ""), began); !slices.Equal(cables, want) {
+		if _, cables := trunk.toVM(frameFrom(1, 2, ""), began); !slices.Equal(cables, want) {
 			t.Errorf("cables %v, expected %v", cables, want)
 		}
 	}
 	expect(0, 1)
-	if forward, _ := trunk.fromGuest(0, frameFrom(2, 1, "x"), began); !bytes.Equal(forward, frameFrom(2, 1, "x")) {
+	if forward, _ := trunk.fromVM(0, frameFrom(2, 1, "x"), began); !bytes.Equal(forward, frameFrom(2, 1, "x")) {
 		t.Errorf("forwarded %q", forward)
 	}
 	expect(0)
 	trunk.plug(0, false)
 	expect(1)
 	trunk.plug(0, true)
-	trunk.fromGuest(1, frameFrom(2, 1, ""), began)
+	trunk.fromVM(1, frameFrom(2, 1, ""), began)
 	expect(1)
 }
 
@@ -100,16 +100,16 @@ func TestVLAN(t *testing.T) {
 	t.Parallel()
 	trunk := newTrunk(lab.Trunk{VLAN: 100})
 	plain := frameFrom(1, 2, "text")
-	out, _ := trunk.toGuest(plain, began)
+	out, _ := trunk.toVM(plain, began)
 	if want := "020000000002" + "020000000001" + "81000064" + "0800" + hex.EncodeToString([]byte("text")); hex.EncodeToString(out) != want {
 		t.Errorf("tagged frame is %x, expected %s", out, want)
 	}
-	if back, _ := trunk.fromGuest(0, out, began); !bytes.Equal(back, plain) {
+	if back, _ := trunk.fromVM(0, out, began); !bytes.Equal(back, plain) {
 		t.Errorf("untagged frame is %x, expected %x", back, plain)
 	}
 	out[15]++
 	for name, frame := range map[string][]byte{"no tag": plain, "another VLAN": out, "short": out[:13]} {
-		if forward, _ := trunk.fromGuest(0, frame, began); forward != nil {
+		if forward, _ := trunk.fromVM(0, frame, began); forward != nil {
 			t.Errorf("%s: %x was forwarded", name, forward)
 		}
 	}

@@ -70,7 +70,7 @@ func TestInitrd(t *testing.T) {
 	c := &cpio{w: &archive}
 	c.entry("bin", 0o40755, nil)
 	c.entry("bin/odd", 0o100755, []byte("five\n"))
-	c.entry("init", 0o100755, []byte(guestFile("init")))
+	c.entry("init", 0o100755, []byte(vmFile("init")))
 	c.entry("TRAILER!!!", 0, nil)
 	if c.err != nil {
 		t.Fatal(c.err)
@@ -81,7 +81,7 @@ func TestInitrd(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("cpio: %v: %s", err, out)
 	}
-	for name, want := range map[string]string{"bin/odd": "five\n", "init": guestFile("init")} {
+	for name, want := range map[string]string{"bin/odd": "five\n", "init": vmFile("init")} {
 		if text, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(text) != want {
 			t.Errorf("%s: %q, %v", name, text, err)
 		}

@@ -50,7 +50,7 @@ func TestInvalidAttributeIsNamedAndIgnored(t *testing.T) {
 	}
 }
 
-func TestGuestsReportOfReadiness(t *testing.T) {
+func TestVMsReportOfReadiness(t *testing.T) {
 	for template, want := range map[string]bool{"": false, "<READY>NO</READY>": false, "<READY><![CDATA[YES]]></READY>": true} {
 		if got := detailsWith(t, template).Ready; got != want {
 			t.Errorf("%q: ready is %t", template, got)

@@ -25,7 +25,7 @@ const (
 type Answers struct {
 	Version string
 	Pools   map[string][]string
-	Guests  map[int]Guest // by ID: the VMs that are bound to their host; nil in a record of an older version
+	Guests  map[int]VMLocation // by ID: the VMs that are bound to their host; nil in a record of an older version
 }
 
 // pools lists the calls that list objects, with their arguments after the session: all users, no limits, and for
@@ -60,7 +60,7 @@ func ask(ctx context.Context, dial dialer, session string) (Answers, error) {
 			return a, err
 		}
 		if a.Pools[pool.name], err = parsePool(text); err == nil && pool.name == "VMs" {
-			a.Guests, err = parseGuests(text)
+			a.Guests, err = parseVMs(text)
 		}
 		if err != nil {
 			return a, fmt.Errorf("%s: %w", pool.method, err)

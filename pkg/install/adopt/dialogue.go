@@ -286,7 +286,7 @@ func undoAdoption(ctx context.Context, c *console.Console, a *Adoption, spec cor
 		}
 	}
 	target := a.oldName()
-	if err := a.Undo(ctx); errors.Is(err, ErrGuests) {
+	if err := a.Undo(ctx); errors.Is(err, ErrVMs) {
 		return fmt.Errorf("%w: %w", console.ErrRefused, err)
 	} else if err != nil {
 		return fmt.Errorf("%w: %w. Repeat the command", console.ErrFailed, err)

@@ -205,7 +205,7 @@ func (a *Adoption) Undo(ctx context.Context) error {
 		return err
 	}
 	if a.Step == Starting || a.Step == Running { // keepone's front-end may have started VMs
-		if err := a.compareGuests(ctx); err != nil {
+		if err := a.compareVMs(ctx); err != nil {
 			return err
 		}
 	}

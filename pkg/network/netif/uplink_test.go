@@ -6,7 +6,7 @@ import "testing"
 // outside. The reason names the device whose cable may be unplugged.
 func TestCarrierProblem(t *testing.T) {
 	bridge := link{name: "br0", kind: "bridge", index: 1, up: true, carrier: true}
-	guest := link{name: "one-7-0", kind: "tuntap", index: 2, master: 1, up: true, carrier: true}
+	vm := link{name: "one-7-0", kind: "tuntap", index: 2, master: 1, up: true, carrier: true}
 	own := link{name: "ko-one", kind: "veth", index: 3, master: 1, up: true, carrier: true}
 	nic := link{name: "eno1", kind: "device", index: 4, master: 1, up: true}
 	below := func(l link) link { l.master = 0; return l }
@@ -21,9 +21,9 @@ func TestCarrierProblem(t *testing.T) {
 		all  links
 		want string
 	}{
-		"connected":              {links{bridge, guest, own, with(nic)}, ""},
-		"unplugged":              {links{bridge, guest, own, nic}, "eno1 has no carrier"},
-		"no way outside":         {links{bridge, guest, own}, ""},
+		"connected":              {links{bridge, vm, own, with(nic)}, ""},
+		"unplugged":              {links{bridge, vm, own, nic}, "eno1 has no carrier"},
+		"no way outside":         {links{bridge, vm, own}, ""},
 		"no such bridge":         {links{nic}, ""},
 		"the bridge is down":     {links{{name: "br0", index: 1}, with(nic)}, "br0 is set down"},
 		"the port is down":       {links{bridge, {name: "eno1", kind: "device", index: 4, master: 1}}, "eno1 is set down"},

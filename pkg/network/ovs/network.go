@@ -99,11 +99,11 @@ type Connection struct {
 	Problem string
 }
 
-// Connection follows a network across patch ports to its uplinks. isGuest reports whether a port leads to a container.
-func (s Switch) Connection(n Network, isGuest func(port string) bool) Connection {
+// Connection follows a network across patch ports to its uplinks. isVM reports whether a port leads to a container.
+func (s Switch) Connection(n Network, isVM func(port string) bool) Connection {
 	byClass := map[class][]port{}
 	for _, p := range s.members(n, map[Network]bool{}) {
-		if !isGuest(p.name) {
+		if !isVM(p.name) {
 			byClass[p.class()] = append(byClass[p.class()], p)
 		}
 	}

@@ -31,13 +31,13 @@ func TestCapturedSwitch(t *testing.T) {
 		30: {},
 		40: {Uplinks: 1, Problem: "Open vSwitch can't use gone: could not open network device gone (No such device)"},
 	} {
-		if got := s.Connection(Network{"br0", vlan}, noGuests); got != want {
+		if got := s.Connection(Network{"br0", vlan}, noVMs); got != want {
 			t.Errorf("VLAN %d: %+v", vlan, got)
 		}
 	}
 }
 
-func noGuests(string) bool { return false }
+func noVMs(string) bool { return false }
 
 func TestResponseNotUnderstood(t *testing.T) {
 	for _, text := range []string{
@@ -62,7 +62,7 @@ func TestVLANModes(t *testing.T) {
 		d := device{name: bridge + "-" + to, kind: "patch", peer: to + "-" + bridge, up: true, carrier: true}
 		return port{name: d.name, bridge: bridge, mode: mode, tag: tag, interfaces: []device{d}}
 	}
-	guest := func(d device) port {
+	vm := func(d device) port {
 		d.up, d.carrier = true, true
 		return port{name: d.name, bridge: "br0", mode: modeTrunk, interfaces: []device{d}}
 	}
@@ -86,15 +86,15 @@ func TestVLANModes(t *testing.T) {
 		"patch that changes a tag": {[]port{patch("br0", "ex", modeAccess, 20), patch("ex", "br0", modeAccess, 7), nic("ex", modeTrunk, 0, 7)}, true},
 		"patch into QinQ":          {[]port{trunk, patch("ex", "br0", modeTunnel, 7), nic("ex", modeTrunk, 0, 7)}, true},
 		"guests have a carrier": {[]port{
-			nic("br0", modeTrunk, 0), guest(device{name: "one-1-0", driver: "tun"}), guest(device{name: "one-2-0", kind: "dpdkvhostuserclient"}),
-			guest(device{name: "veth7", driver: "veth"}), guest(device{name: "br0", kind: "internal"}),
+			nic("br0", modeTrunk, 0), vm(device{name: "one-1-0", driver: "tun"}), vm(device{name: "one-2-0", kind: "dpdkvhostuserclient"}),
+			vm(device{name: "veth7", driver: "veth"}), vm(device{name: "br0", kind: "internal"}),
 		}, true},
 	} {
 		var want Connection
 		if c.reaches {
 			want = Connection{Uplinks: 1, Problem: "eno1 has no carrier"}
 		}
-		if got := (Switch{c.ports}).Connection(Network{"br0", 20}, noGuests); got != want {
+		if got := (Switch{c.ports}).Connection(Network{"br0", 20}, noVMs); got != want {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

@@ -21,34 +21,34 @@ import (
 
 // The work of a front-end's holder for a drain.
 const (
-	workCountGuests = "opennebula-count-guests"
-	workMoveGuests  = "opennebula-move-guests"
-	workEnableHost  = "opennebula-enable-host"
+	workCountVMs   = "opennebula-count-guests"
+	workMoveVMs    = "opennebula-move-guests"
+	workEnableHost = "opennebula-enable-host"
 )
 
 const (
-	// guestsTimeout is how long an undrain, or a drain without --guests, waits for OpenNebula.
-	guestsTimeout = 4 * time.Second
-	// guestsEvery is the interval between two checks of the VMs that have to leave a node.
-	guestsEvery = 2 * time.Second
-	// stuckGuests is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
+	// vmsTimeout is how long an undrain, or a drain without --guests, waits for OpenNebula.
+	vmsTimeout = 4 * time.Second
+	// vmsEvery is the interval between two checks of the VMs that have to leave a node.
+	vmsEvery = 2 * time.Second
+	// stuckVMs is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
 	// of OpenNebula 7: for so long its scheduler moves no VM if one migration has failed.
-	stuckGuests = 7 * time.Minute
+	stuckVMs = 7 * time.Minute
 	// reachTimeout is how long the front-end may be away while VMs are migrated, for example because it
 	// fails over.
 	reachTimeout = 2 * time.Minute
 )
 
-// guestOrder names a front-end, and the node that the work is about.
-type guestOrder struct {
+// vmOrder names a front-end, and the node that the work is about.
+type vmOrder struct {
 	Service core.ServiceName
 	Node    core.NodeName
 	For     time.Duration
 	Except  []int `json:",omitempty"` // VMs that stay
 }
 
-// guestCount is the number of VMs that OpenNebula runs on a node.
-type guestCount struct {
+// vmCount is the number of VMs that OpenNebula runs on a node.
+type vmCount struct {
 	Running int
 	Names   string `json:",omitempty"` // of the first ones
 }
@@ -58,7 +58,7 @@ type guestCount struct {
 func (s *Server) remark(ctx context.Context, c requests.Caller, ask api.Request) func(error) string {
 	switch ask.Kind {
 	case core.RequestDrain:
-		count := s.countGuests(ctx, c, ask.Node)
+		count := s.countVMs(ctx, c, ask.Node)
 		return func(error) string { return count() }
 	case core.RequestUndrain:
 		return func(err error) string {
@@ -72,17 +72,17 @@ func (s *Server) remark(ctx context.Context, c requests.Caller, ask api.Request)
 	return nil
 }
 
-// countGuests starts a query for the number of VMs that OpenNebula runs on a node. The returned function waits briefly, and
+// countVMs starts a query for the number of VMs that OpenNebula runs on a node. The returned function waits briefly, and
 // returns the result as a sentence. A drain does not depend on it.
-func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.NodeName) func() string {
+func (s *Server) countVMs(ctx context.Context, c requests.Caller, node core.NodeName) func() string {
 	frontEnds := s.RunningFrontEnds()
-	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, vmsTimeout)
 	var mu sync.Mutex
 	var asked clock.Group
 	sum, silent := 0, false
 	for service, holder := range frontEnds {
 		asked.Go(ctx, func(ctx context.Context) {
-			count, err := requests.Ask[guestCount](ctx, s.Server, c, holder, workCountGuests, guestOrder{Service: service, Node: node}, func(string) {})
+			count, err := requests.Ask[vmCount](ctx, s.Server, c, holder, workCountVMs, vmOrder{Service: service, Node: node}, func(string) {})
 			mu.Lock()
 			defer mu.Unlock()
 			sum, silent = sum+count.Running, silent || err != nil
@@ -101,19 +101,19 @@ func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.N
 	}
 }
 
-// moveGuests makes every front-end migrate its VMs from a node. It stops when its caller disconnects.
-func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebula.Guests, send func(any) error) (opennebula.GuestsMoved, error) {
+// moveVMs makes every front-end migrate its VMs from a node. It stops when its caller disconnects.
+func (s *Server) moveVMs(ctx context.Context, c requests.Caller, ask opennebula.MoveRequest, send func(any) error) (opennebula.VMsMoved, error) {
 	state := s.Cluster.State()
 	if _, member := state.Nodes[ask.Node]; !member {
-		return opennebula.GuestsMoved{}, rpc.Refuse("node %q is not a member: `keepone node list` shows them", ask.Node)
+		return opennebula.VMsMoved{}, rpc.Refuse("node %q is not a member: `keepone node list` shows them", ask.Node)
 	}
 	frontEnds := s.RunningFrontEnds()
 	if len(frontEnds) == 0 {
-		return opennebula.GuestsMoved{}, rpc.Refuse("no service with an opennebula probe runs now, so keepone can't migrate the virtual machines. Without --guests, they stay on the node")
+		return opennebula.VMsMoved{}, rpc.Refuse("no service with an opennebula probe runs now, so keepone can't migrate the virtual machines. Without --guests, they stay on the node")
 	}
-	var all opennebula.GuestsMoved
+	var all opennebula.VMsMoved
 	for service := range frontEnds {
-		moved, err := s.moveGuestsOf(ctx, c, guestOrder{Service: service, Node: ask.Node, For: ask.For, Except: ask.Excepted()}, send)
+		moved, err := s.moveVMsOf(ctx, c, vmOrder{Service: service, Node: ask.Node, For: ask.For, Except: ask.Except}, send)
 		if err != nil {
 			return all, err
 		}
@@ -126,17 +126,17 @@ func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebu
 	return all, nil
 }
 
-// moveGuestsOf follows the front-end if it fails over meanwhile: its next holder continues.
-func (s *Server) moveGuestsOf(ctx context.Context, c requests.Caller, order guestOrder, send func(any) error) (opennebula.GuestsMoved, error) {
+// moveVMsOf follows the front-end if it fails over meanwhile: its next holder continues.
+func (s *Server) moveVMsOf(ctx context.Context, c requests.Caller, order vmOrder, send func(any) error) (opennebula.VMsMoved, error) {
 	progress := requests.NewProgress(ctx, send)
 	for began := clock.Now(ctx); ; {
 		holder := s.RunningFrontEnds()[order.Service]
 		err := error(rpc.Refuse("%s is not running: see `keepone status`", order.Service))
-		var moved opennebula.GuestsMoved
+		var moved opennebula.VMsMoved
 		if holder == "" {
 			progress.Say(fmt.Sprintf("waiting until %s runs again: the migration continues then", order.Service))
 		} else {
-			moved, err = requests.AskCancellable[opennebula.GuestsMoved](ctx, s.Server, c, holder, workMoveGuests, order, send)
+			moved, err = requests.AskCancellable[opennebula.VMsMoved](ctx, s.Server, c, holder, workMoveVMs, order, send)
 		}
 		if err == nil || ctx.Err() != nil {
 			return moved, err
@@ -146,22 +146,22 @@ func (s *Server) moveGuestsOf(ctx context.Context, c requests.Caller, order gues
 		if hasSameHolder || clock.Since(ctx, began) > order.For {
 			return moved, err
 		}
-		if err := clock.Pause(ctx, guestsEvery); err != nil {
+		if err := clock.Pause(ctx, vmsEvery); err != nil {
 			return moved, err
 		}
 	}
 }
 
-func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (guestCount, error) {
-	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
+func (s *Server) countVMsHere(ctx context.Context, _ string, order vmOrder, _ func(string)) (vmCount, error) {
+	ctx, cancel := clock.WithTimeout(ctx, vmsTimeout)
 	defer cancel()
 	client, err := s.Client(order.Service)
 	if err != nil {
-		return guestCount{}, err
+		return vmCount{}, err
 	}
 	e := evacuation{server: s, client: client, service: order.Service, node: order.Node, except: order.Except}
-	guests, err := e.listGuests(ctx)
-	return guestCount{len(guests), guestNames(guests)}, err
+	leaving, err := e.listVMs(ctx)
+	return vmCount{len(leaving), vmNames(leaving)}, err
 }
 
 // evacuation makes OpenNebula migrate the VMs of one node, and waits for the migrations.
@@ -175,35 +175,35 @@ type evacuation struct {
 	*evacuationRecord
 }
 
-// moveGuestsHere disables the host first, so that OpenNebula places no VM on it. A VM whose host is not
+// moveVMsHere disables the host first, so that OpenNebula places no VM on it. A VM whose host is not
 // known to run is not moved: it could then run twice (I3).
-func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder, say func(string)) (opennebula.GuestsMoved, error) {
+func (s *Server) moveVMsHere(ctx context.Context, _ string, order vmOrder, say func(string)) (opennebula.VMsMoved, error) {
 	ctx, end := requests.CancelWithCaller(ctx)
 	defer end()
 	client, err := s.Client(order.Service)
 	if err != nil {
-		return opennebula.GuestsMoved{}, err
+		return opennebula.VMsMoved{}, err
 	}
 	key := evacuationKey{order.Service, order.Node}
 	s.undrains.cancel(key)
 	e := evacuation{server: s, client: client, service: order.Service, node: order.Node, except: order.Except}
-	guests, err := e.listGuests(ctx)
+	leaving, err := e.listVMs(ctx)
 	switch {
 	case err != nil:
-		return opennebula.GuestsMoved{}, err
+		return opennebula.VMsMoved{}, err
 	case e.host.Name == "":
 		say(fmt.Sprintf("%s has no host for %s", order.Service, order.Node))
-		return opennebula.GuestsMoved{}, nil
+		return opennebula.VMsMoved{}, nil
 	case e.host.State.Failed() || s.Facts(ctx).View.Nodes[order.Node].Live != core.LiveOnline:
-		return opennebula.GuestsMoved{}, rpc.Refuse("%s is not online, or OpenNebula does not reach it, so its virtual machines can't be migrated. If it is lost: `keepone fence %[1]s`", order.Node)
+		return opennebula.VMsMoved{}, rpc.Refuse("%s is not online, or OpenNebula does not reach it, so its virtual machines can't be migrated. If it is lost: `keepone fence %[1]s`", order.Node)
 	}
 	e.evacuationRecord = s.evacuations.take(key, clock.Now(ctx))
 	e.isOfPlan = s.IsPlanActive(new(s.Cluster.State()))
 	defer func() { s.evacuations.keep(key, e.evacuationRecord, clock.Now(ctx)) }()
 	if err := e.disable(ctx); err != nil {
-		return opennebula.GuestsMoved{}, err
+		return opennebula.VMsMoved{}, err
 	}
-	return e.follow(ctx, guests, order.For, say)
+	return e.follow(ctx, leaving, order.For, say)
 }
 
 // disable disables the host. The mark comes first: `keepone undrain` enables only what a drain has
@@ -218,14 +218,14 @@ func (e *evacuation) disable(ctx context.Context) error {
 	return e.client.SetHost(ctx, e.host.ID, oned.DisableHost)
 }
 
-// guest is a VM that needs the node.
-type guest struct {
+// leavingVM is a VM that needs the node.
+type leavingVM struct {
 	oned.VM
 	moving bool // OpenNebula is migrating it
 }
 
-// listGuests returns the VMs that need the node: those that run there, and those whose migration from it has not finished.
-func (e *evacuation) listGuests(ctx context.Context) ([]guest, error) {
+// listVMs returns the VMs that need the node: those that run there, and those whose migration from it has not finished.
+func (e *evacuation) listVMs(ctx context.Context) ([]leavingVM, error) {
 	host, known, err := e.server.HostOf(ctx, e.client, e.service, e.node)
 	if err != nil || !known {
 		return nil, err
@@ -235,7 +235,7 @@ func (e *evacuation) listGuests(ctx context.Context) ([]guest, error) {
 	if err != nil {
 		return nil, access.Unanswered(e.service, err)
 	}
-	var guests []guest
+	var leaving []leavingVM
 	for _, vm := range vms {
 		if vm.State != oned.StateActive || slices.Contains(e.except, vm.ID) {
 			continue
@@ -251,60 +251,60 @@ func (e *evacuation) listGuests(ctx context.Context) ([]guest, error) {
 			here = vm.HostID == host.ID || len(d.Placements) > 1 && d.Placements[len(d.Placements)-2].HostID == host.ID
 		}
 		if here {
-			guests = append(guests, guest{vm, moving && !strings.HasSuffix(state, "_FAILURE")})
+			leaving = append(leaving, leavingVM{vm, moving && !strings.HasSuffix(state, "_FAILURE")})
 		}
 	}
-	return guests, nil
+	return leaving, nil
 }
 
 // follow waits until no VM needs the node, or until the rest can't move.
-func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Duration, say func(string)) (opennebula.GuestsMoved, error) {
-	all := len(guests)
+func (e *evacuation) follow(ctx context.Context, leaving []leavingVM, limit time.Duration, say func(string)) (opennebula.VMsMoved, error) {
+	all := len(leaving)
 	began := clock.Now(ctx)
 	reached := began       // when the front-end last responded
 	var took time.Duration // duration of the last check
 	for round := 0; ; round++ {
 		now := clock.Now(ctx)
 		// A call that continues an earlier one gets its own time, in case the operator has removed the obstacle.
-		stalled := now.Sub(e.progress) > stuckGuests && now.Sub(began) > stuckGuests
+		stalled := now.Sub(e.progress) > stuckVMs && now.Sub(began) > stuckVMs
 		switch {
-		case len(guests) == 0:
-			return opennebula.GuestsMoved{Moved: all}, nil
-		case now.Sub(began) > limit, stalled, round > 0 && allLocked(guests):
-			return opennebula.GuestsMoved{Moved: max(0, all-len(guests)), Left: e.reasons(ctx, guests)}, nil
+		case len(leaving) == 0:
+			return opennebula.VMsMoved{Moved: all}, nil
+		case now.Sub(began) > limit, stalled, round > 0 && allLocked(leaving):
+			return opennebula.VMsMoved{Moved: max(0, all-len(leaving)), Left: e.reasons(ctx, leaving)}, nil
 		}
-		e.noteMigrations(guests, now)
-		e.migrate(ctx, guests, say)
-		say(fmt.Sprintf("%s left on %s: %s", phrase.Count(len(guests), "virtual machine"), e.node, guestNames(guests)))
-		if err := clock.Pause(ctx, max(guestsEvery, access.RestFactor*took)); err != nil {
-			return opennebula.GuestsMoved{}, fmt.Errorf("OpenNebula continues to migrate the virtual machines: %w", context.Cause(ctx))
+		e.noteMigrations(leaving, now)
+		e.migrate(ctx, leaving, say)
+		say(fmt.Sprintf("%s left on %s: %s", phrase.Count(len(leaving), "virtual machine"), e.node, vmNames(leaving)))
+		if err := clock.Pause(ctx, max(vmsEvery, access.RestFactor*took)); err != nil {
+			return opennebula.VMsMoved{}, fmt.Errorf("OpenNebula continues to migrate the virtual machines: %w", context.Cause(ctx))
 		}
 		looked := clock.Now(ctx)
-		next, err := e.listGuests(ctx)
+		next, err := e.listVMs(ctx)
 		took = clock.Since(ctx, looked)
 		if err != nil {
 			if clock.Since(ctx, reached) > reachTimeout {
-				return opennebula.GuestsMoved{}, err
+				return opennebula.VMsMoved{}, err
 			}
 			continue
 		}
 		reached = clock.Now(ctx)
-		if len(next) < len(guests) || slices.ContainsFunc(next, func(g guest) bool { return g.moving }) {
+		if len(next) < len(leaving) || slices.ContainsFunc(next, func(g leavingVM) bool { return g.moving }) {
 			e.progress = reached
 			e.hasMoved = true
 		}
-		all, guests = max(all, len(next)), next
+		all, leaving = max(all, len(next)), next
 	}
 }
 
-func guestNames(guests []guest) string {
+func vmNames(leaving []leavingVM) string {
 	const most = 5
 	var names []string
-	for _, g := range guests[:min(len(guests), most)] {
+	for _, g := range leaving[:min(len(leaving), most)] {
 		names = append(names, fmt.Sprintf("%s (%s)", g.Name, oned.StateName(g.State, g.LCM)))
 	}
-	if len(guests) > most {
-		names = append(names, fmt.Sprintf("and %d more", len(guests)-most))
+	if len(leaving) > most {
+		names = append(names, fmt.Sprintf("and %d more", len(leaving)-most))
 	}
 	return strings.Join(names, ", ")
 }

@@ -19,8 +19,8 @@ import (
 )
 
 // evacuate does the holder's part of a drain of n3.
-func evacuate(ctx context.Context, s *Server, limit time.Duration) (opennebula.GuestsMoved, error) {
-	return s.moveGuestsHere(ctx, "root", guestOrder{Service: "one", Node: "n3", For: limit}, requeststest.Silently)
+func evacuate(ctx context.Context, s *Server, limit time.Duration) (opennebula.VMsMoved, error) {
+	return s.moveVMsHere(ctx, "root", vmOrder{Service: "one", Node: "n3", For: limit}, requeststest.Silently)
 }
 
 func newEvacuation(s *Server) *evacuation {
@@ -54,9 +54,9 @@ func TestVMsThatNeedANode(t *testing.T) {
 			if c.counted {
 				cloud.Host(3).Counting = []int{1}
 			}
-			guests := accesstest.Must(newEvacuation(s).listGuests(t.Context()))
-			if (len(guests) == 1) != c.needs || (c.needs && guests[0].moving != c.moving) {
-				t.Errorf("%+v", guests)
+			leaving := accesstest.Must(newEvacuation(s).listVMs(t.Context()))
+			if (len(leaving) == 1) != c.needs || (c.needs && leaving[0].moving != c.moving) {
+				t.Errorf("%+v", leaving)
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func TestEvacuationStopsAtAFailure(t *testing.T) {
 	accesstest.BreakEachStep(t, func(t *testing.T) (*access.Daemon, *accesstest.Oned, func() error) {
 		s, cloud := prepare(t)
 		return s.Daemon, cloud, func() error {
-			_, err := s.countGuestsHere(t.Context(), "root", guestOrder{Service: "one", Node: "n3"}, nil)
+			_, err := s.countVMsHere(t.Context(), "root", vmOrder{Service: "one", Node: "n3"}, nil)
 			return err
 		}
 	})
@@ -112,7 +112,7 @@ func TestDrainOfANodeThatIsNotAHostCountsNoVMs(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Host(3).Name = "kvm9"
 		steps := accesstest.WatchSteps(s.Daemon, cloud)
-		text := s.countGuests(t.Context(), accesstest.Root, "n3")()
+		text := s.countVMs(t.Context(), accesstest.Root, "n3")()
 		if text != "" || steps.Take("one.vmpool.info") > 0 {
 			t.Errorf("it has read the VMs, or says %q", text)
 		}
@@ -124,7 +124,7 @@ func TestCountOfSeveralFrontEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		cloud.Add(3, oned.LCMRunning)
-		if text := s.countGuests(t.Context(), accesstest.Root, "n3")(); !strings.Contains(text, "still runs 1 virtual machine there") {
+		if text := s.countVMs(t.Context(), accesstest.Root, "n3")(); !strings.Contains(text, "still runs 1 virtual machine there") {
 			t.Errorf("one front-end: %q", text)
 		}
 		cluster.Has.Spec.Services[1].Probes = cluster.Has.Spec.Services[0].Probes
@@ -136,7 +136,7 @@ func TestCountOfSeveralFrontEnds(t *testing.T) {
 			}
 			return client(spec, login)
 		}
-		if text := s.countGuests(t.Context(), accesstest.Root, "n3")(); !strings.Contains(text, "has not reported") {
+		if text := s.countVMs(t.Context(), accesstest.Root, "n3")(); !strings.Contains(text, "has not reported") {
 			t.Errorf("the second one fails: %q", text)
 		}
 	})
@@ -145,12 +145,12 @@ func TestCountOfSeveralFrontEnds(t *testing.T) {
 func TestDrainIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, _ := newCloud(t, "")
-		_, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n9"}, requeststest.Ignore)
+		_, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n9"}, requeststest.Ignore)
 		if !accesstest.ErrorContains(err, "is not a member") {
 			t.Errorf("an unknown node: %v", err)
 		}
 		cluster.SetPhase(core.PhaseStarting)
-		_, err = s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n3"}, requeststest.Ignore)
+		_, err = s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3"}, requeststest.Ignore)
 		if !accesstest.ErrorContains(err, "no service with an opennebula probe runs now") {
 			t.Errorf("while the front-end starts: %v", err)
 		}
@@ -183,7 +183,7 @@ func TestDrainFollowsTheFrontEnd(t *testing.T) {
 				return accesstest.ErrBroken
 			})
 		}, time.Hour, "", limit},
-		"it stays away":                  {away, 5 * limit, "one is not running", limit + guestsEvery},
+		"it stays away":                  {away, 5 * limit, "one is not running", limit + vmsEvery},
 		"the caller stops waiting":       {away, time.Second, context.DeadlineExceeded.Error(), time.Second},
 		"it moves after the work":        {moves, time.Hour, "", limit},
 		"it moves, and the caller stops": {moves, time.Second, "was interrupted", 2 * time.Second},
@@ -196,7 +196,7 @@ func TestDrainFollowsTheFrontEnd(t *testing.T) {
 			cloud.Add(3, oned.LCMRunning)
 			c.change(s, cluster, cloud)
 			began := time.Now()
-			moved, err := s.moveGuestsOf(accesstest.Within(t, c.patience), accesstest.Root, guestOrder{Service: "one", Node: "n3", For: limit}, requeststest.Ignore)
+			moved, err := s.moveVMsOf(accesstest.Within(t, c.patience), accesstest.Root, vmOrder{Service: "one", Node: "n3", For: limit}, requeststest.Ignore)
 			if !accesstest.ErrorContains(err, c.fails) || time.Since(began) > c.takes || (err == nil && moved.Moved != 1) {
 				t.Errorf("%+v, %v after %s", moved, err, time.Since(began))
 			}
@@ -239,27 +239,27 @@ func TestInterruptedEvacuationSaysThatVMsStillMove(t *testing.T) {
 	})
 }
 
-// TestEvacuationWaitsWhileVMsMove: it gives up stuckGuests after the last progress, and not before its own start.
+// TestEvacuationWaitsWhileVMsMove: it gives up stuckVMs after the last progress, and not before its own start.
 func TestEvacuationWaitsWhileVMsMove(t *testing.T) {
 	const progressAt = 3 * time.Minute
 	for name, c := range map[string]struct {
 		change func(*Server, *accesstest.Oned)
 		takes  time.Duration
 	}{
-		"nothing moves": {func(*Server, *accesstest.Oned) {}, stuckGuests},
+		"nothing moves": {func(*Server, *accesstest.Oned) {}, stuckVMs},
 		"one VM leaves": {func(_ *Server, o *accesstest.Oned) {
 			vm := o.Add(3, accesstest.LCMBoot)
 			vm.At, vm.Then = time.Now().Add(progressAt), func() { vm.State = oned.StatePoweroff }
-		}, progressAt + stuckGuests},
+		}, progressAt + stuckVMs},
 		"a migration runs, and then fails": {func(_ *Server, o *accesstest.Oned) {
 			vm := o.Add(3, accesstest.LCMMigrate)
 			vm.At, vm.Then = time.Now().Add(progressAt), func() { vm.LCM = accesstest.LCMMigrateFailure }
-		}, progressAt + stuckGuests},
+		}, progressAt + stuckVMs},
 		"the operator repeats a drain that was stuck": {func(s *Server, _ *accesstest.Oned) {
 			earlier := newEvacuation(s).evacuationRecord
 			earlier.progress = time.Now().Add(-time.Hour)
 			s.evacuations.keep(evacuationKey{"one", "n3"}, earlier, time.Now())
-		}, stuckGuests},
+		}, stuckVMs},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
@@ -323,11 +323,11 @@ func TestWhyAVMIsStuck(t *testing.T) {
 			c.vm.ID, c.vm.State, c.vm.Host = 1, oned.StateActive, 3
 			cloud.VMs = []*accesstest.VM{&c.vm}
 			e, steps := newEvacuation(s), accesstest.WatchSteps(s.Daemon, cloud)
-			guests := accesstest.Must(e.listGuests(t.Context()))
+			leaving := accesstest.Must(e.listVMs(t.Context()))
 			steps.Fail(c.failing)
 			e.noteOldMessage(t.Context(), 1)
 			steps.Fail(c.thenFail)
-			if got := e.whyStuck(t.Context(), guests[0]); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			if got := e.whyStuck(t.Context(), leaving[0]); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 				t.Errorf("%q, want %q", got, c.want)
 			}
 		})
@@ -343,8 +343,8 @@ func TestRemovedMessageDoesNotHideAStuckVM(t *testing.T) {
 		e.live[vm.ID] = liveImpossible
 		e.noteOldMessage(t.Context(), vm.ID)
 		cloud.Change(func() { vm.Failure = "" })
-		time.Sleep(stuckGuests + time.Second)
-		if got := e.whyStuck(t.Context(), accesstest.Must(e.listGuests(t.Context()))[0]); !strings.Contains(got, "scheduler has not moved it") {
+		time.Sleep(stuckVMs + time.Second)
+		if got := e.whyStuck(t.Context(), accesstest.Must(e.listVMs(t.Context()))[0]); !strings.Contains(got, "scheduler has not moved it") {
 			t.Errorf("%q", got)
 		}
 	})
@@ -354,12 +354,12 @@ func TestEachMigrationGetsItsOwnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, _ := newCloud(t, "")
 		e := newEvacuation(s)
-		resting, moving := guest{VM: oned.VM{ID: 1}}, guest{VM: oned.VM{ID: 1}, moving: true}
-		for _, seen := range []guest{moving, resting} {
-			e.noteMigrations([]guest{seen}, time.Now())
-			time.Sleep(stuckGuests)
+		resting, moving := leavingVM{VM: oned.VM{ID: 1}}, leavingVM{VM: oned.VM{ID: 1}, moving: true}
+		for _, seen := range []leavingVM{moving, resting} {
+			e.noteMigrations([]leavingVM{seen}, time.Now())
+			time.Sleep(stuckVMs)
 		}
-		e.noteMigrations([]guest{moving}, time.Now())
+		e.noteMigrations([]leavingVM{moving}, time.Now())
 		if got := e.whyStuck(t.Context(), moving); got != "" {
 			t.Errorf("the second migration: %q", got)
 		}
@@ -367,10 +367,10 @@ func TestEachMigrationGetsItsOwnTime(t *testing.T) {
 }
 
 func TestProgressNamesFiveVMs(t *testing.T) {
-	one := guest{VM: oned.VM{Name: "web", State: oned.StateActive, LCM: oned.LCMRunning}}
+	one := leavingVM{VM: oned.VM{Name: "web", State: oned.StateActive, LCM: oned.LCMRunning}}
 	five := strings.Join(slices.Repeat([]string{"web (RUNNING)"}, 5), ", ")
 	for count, want := range map[int]string{5: five, 7: five + ", and 2 more"} {
-		if got := guestNames(slices.Repeat([]guest{one}, count)); got != want {
+		if got := vmNames(slices.Repeat([]leavingVM{one}, count)); got != want {
 			t.Errorf("%d VMs: %q", count, got)
 		}
 	}

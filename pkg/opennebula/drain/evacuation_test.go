@@ -16,8 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 )
 
-// TestDrainCountsGuests: a drain says what OpenNebula runs there, and does not depend on the answer.
-func TestDrainCountsGuests(t *testing.T) {
+// TestDrainCountsVMs: a drain says what OpenNebula runs there, and does not depend on the answer.
+func TestDrainCountsVMs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.View.Voters = nil }) // no remark about the quorum
@@ -34,20 +34,20 @@ func TestDrainCountsGuests(t *testing.T) {
 		}
 		cloud.Mute = true
 		text, took := cluster.Request(t, s.Daemon, core.RequestDrain)
-		if !strings.Contains(text, "has not reported how many") || took > guestsTimeout+time.Second {
+		if !strings.Contains(text, "has not reported how many") || took > vmsTimeout+time.Second {
 			t.Errorf("OpenNebula does not answer: %q after %s", text, took)
 		}
 	})
 }
 
-// TestDrainGuests: the host is disabled before its VMs are migrated, and enabled by the undrain.
-func TestDrainGuests(t *testing.T) {
+// TestDrainVMs: the host is disabled before its VMs are migrated, and enabled by the undrain.
+func TestDrainVMs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		cloud.Add(3, 3)
 		cloud.Add(2, 3)
 		cloud.Add(3, 3)
-		moved, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n3", For: time.Hour}, requeststest.Ignore)
+		moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Hour}, requeststest.Ignore)
 		if err != nil || moved.Moved != 2 || len(moved.Left) != 0 {
 			t.Errorf("%+v, %v", moved, err)
 		}
@@ -72,30 +72,30 @@ func TestDrainGuests(t *testing.T) {
 	})
 }
 
-// TestGuestsUnseen: a drain does not end well only because OpenNebula hides its hosts from the user.
-func TestGuestsUnseen(t *testing.T) {
+// TestVMsUnseen: a drain does not end well only because OpenNebula hides its hosts from the user.
+func TestVMsUnseen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Add(3, 3)
 		cloud.Group = 1
-		moved, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n3", For: time.Hour}, requeststest.Ignore)
+		moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Hour}, requeststest.Ignore)
 		if err == nil || !strings.Contains(err.Error(), "oneuser addgroup USER oneadmin") {
 			t.Errorf("%+v, %v", moved, err)
 		}
 	})
 }
 
-// TestGuestsThatStay: the wait ends, with the reason of each VM. A VM that OpenNebula has lost is never
+// TestVMsThatStay: the wait ends, with the reason of each VM. A VM that OpenNebula has lost is never
 // started elsewhere (I3).
-func TestGuestsThatStay(t *testing.T) {
+func TestVMsThatStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Add(3, 3)
 		cloud.Add(3, 3).Pinned = "No host meets SCHED_REQUIREMENTS"
 		cloud.Add(3, 16)
 		began := time.Now()
-		moved, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n3", For: time.Hour}, requeststest.Ignore)
-		want := opennebula.GuestsMoved{Moved: 1, Left: []opennebula.GuestLeft{
+		moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Hour}, requeststest.Ignore)
+		want := opennebula.VMsMoved{Moved: 1, Left: []opennebula.VMLeft{
 			{VM: 2, Name: "vm2", State: "RUNNING", Reason: "No host meets SCHED_REQUIREMENTS", Service: "one"},
 			{VM: 3, Name: "vm3", State: "UNKNOWN", Reason: "OpenNebula does not know whether it runs. Check with `virsh list`", Service: "one"},
 		}}
@@ -108,9 +108,9 @@ func TestGuestsThatStay(t *testing.T) {
 	})
 }
 
-// TestGuestsWaitForScheduler: after a migration that has failed, OpenNebula 7 moves no VM for more than 5
+// TestVMsWaitForScheduler: after a migration that has failed, OpenNebula 7 moves no VM for more than 5
 // minutes.
-func TestGuestsWaitForScheduler(t *testing.T) {
+func TestVMsWaitForScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		vm := cloud.Add(3, 3)
@@ -120,7 +120,7 @@ func TestGuestsWaitForScheduler(t *testing.T) {
 			defer cloud.Mu.Unlock()
 			vm.Pinned = ""
 		})
-		if moved, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n3", For: time.Hour}, requeststest.Ignore); err != nil || moved.Moved != 1 || len(moved.Left) > 0 {
+		if moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Hour}, requeststest.Ignore); err != nil || moved.Moved != 1 || len(moved.Left) > 0 {
 			t.Errorf("%+v, %v", moved, err)
 		}
 	})
@@ -132,7 +132,7 @@ func TestUndrainAfterTimeout(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		vm := cloud.Add(3, 3)
 		vm.Pinned = "No host meets SCHED_REQUIREMENTS"
-		if moved, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n3", For: time.Minute}, requeststest.Ignore); err != nil || len(moved.Left) != 1 {
+		if moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Minute}, requeststest.Ignore); err != nil || len(moved.Left) != 1 {
 			t.Fatalf("%+v, %v", moved, err)
 		}
 		cluster.Request(t, s.Daemon, core.RequestUndrain)
@@ -144,15 +144,15 @@ func TestUndrainAfterTimeout(t *testing.T) {
 	})
 }
 
-// TestGuestsOfLostNode: VMs of a node that is not online may run, so OpenNebula must not move them (I3).
-func TestGuestsOfLostNode(t *testing.T) {
+// TestVMsOfLostNode: VMs of a node that is not online may run, so OpenNebula must not move them (I3).
+func TestVMsOfLostNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		cloud.Add(1, 16)
 		cloud.Add(3, 3)
 		cluster.Live["n3"] = core.LiveDown
 		for _, node := range []core.NodeName{"n1", "n3", "n9"} {
-			if _, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: node, For: time.Hour}, requeststest.Ignore); !rpc.IsRefused(err) {
+			if _, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: node, For: time.Hour}, requeststest.Ignore); !rpc.IsRefused(err) {
 				t.Errorf("%s: %v", node, err)
 			}
 		}
@@ -162,8 +162,8 @@ func TestGuestsOfLostNode(t *testing.T) {
 	})
 }
 
-// TestGuestsWhileFrontEndMoves: the next holder continues.
-func TestGuestsWhileFrontEndMoves(t *testing.T) {
+// TestVMsWhileFrontEndMoves: the next holder continues.
+func TestVMsWhileFrontEndMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		for range 3 {
@@ -186,7 +186,7 @@ func TestGuestsWhileFrontEndMoves(t *testing.T) {
 			cloud.Mute = false
 			cloud.Mu.Unlock()
 		}()
-		moved, err := s.moveGuests(t.Context(), accesstest.Root, opennebula.Guests{Node: "n3", For: time.Hour}, requeststest.Ignore)
+		moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Hour}, requeststest.Ignore)
 		if err != nil || len(moved.Left) != 0 || strings.Contains(cloud.Where(), "n3") {
 			t.Errorf("%+v, %v; VMs: %s", moved, err, cloud.Where())
 		}

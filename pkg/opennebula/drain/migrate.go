@@ -36,10 +36,10 @@ const (
 )
 
 // migrate starts the next migrations.
-func (e *evacuation) migrate(ctx context.Context, guests []guest, say func(string)) {
-	var due []guest
+func (e *evacuation) migrate(ctx context.Context, leaving []leavingVM, say func(string)) {
+	var due []leavingVM
 	free := liveAtOnce
-	for _, g := range guests {
+	for _, g := range leaving {
 		e.noteOldMessage(ctx, g.ID)
 		isReady := g.LCM == oned.LCMRunning && !g.Resched
 		switch {
@@ -62,7 +62,7 @@ func (e *evacuation) migrate(ctx context.Context, guests []guest, say func(strin
 		return
 	}
 	// VMs that wait for a host must not keep the others from being read.
-	slices.SortStableFunc(due, func(a, b guest) int { return e.planned[a.ID].Compare(e.planned[b.ID]) })
+	slices.SortStableFunc(due, func(a, b leavingVM) int { return e.planned[a.ID].Compare(e.planned[b.ID]) })
 	due = due[:min(len(due), plannedAtOnce)]
 	targets, err := e.findTargets(ctx, due)
 	if err != nil {
@@ -89,13 +89,13 @@ func (e *evacuation) migrate(ctx context.Context, guests []guest, say func(strin
 	}
 }
 
-func (e *evacuation) findTargets(ctx context.Context, guests []guest) (map[int]restart.LiveTarget, error) {
+func (e *evacuation) findTargets(ctx context.Context, leaving []leavingVM) (map[int]restart.LiveTarget, error) {
 	vdcs, err := e.client.HostsOfVDCs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var ids []int
-	for _, g := range guests {
+	for _, g := range leaving {
 		ids = append(ids, g.ID)
 	}
 	spec := e.server.Cluster.State().Spec
@@ -103,7 +103,7 @@ func (e *evacuation) findTargets(ctx context.Context, guests []guest) (map[int]r
 }
 
 // migrateLive starts one migration, and logs a refusal.
-func (e *evacuation) migrateLive(ctx context.Context, g guest, host int) error {
+func (e *evacuation) migrateLive(ctx context.Context, g leavingVM, host int) error {
 	// I3: OpenNebula would start a VM a second time that has become UNKNOWN since it was listed.
 	now, err := e.client.Details(ctx, g.ID)
 	isRunning := now.State == oned.StateActive && now.LCM == oned.LCMRunning
@@ -119,7 +119,7 @@ func (e *evacuation) migrateLive(ctx context.Context, g guest, host int) error {
 }
 
 // leaveToScheduler tells the operator why a VM does not migrate live, and asks the scheduler to move it.
-func (e *evacuation) leaveToScheduler(ctx context.Context, g guest, why string, say func(string)) {
+func (e *evacuation) leaveToScheduler(ctx context.Context, g leavingVM, why string, say func(string)) {
 	if e.live[g.ID] == liveStarted {
 		delete(e.oldMessage, g.ID) // the error of that attempt does not mean that the VM is stuck
 		e.noteOldMessage(ctx, g.ID)
@@ -131,7 +131,7 @@ func (e *evacuation) leaveToScheduler(ctx context.Context, g guest, why string, 
 }
 
 // resched asks the scheduler to move a VM. It repeats the request if a migration has failed.
-func (e *evacuation) resched(ctx context.Context, g guest) {
+func (e *evacuation) resched(ctx context.Context, g leavingVM) {
 	if clock.Since(ctx, e.asked[g.ID]) < reschedEvery {
 		return
 	}

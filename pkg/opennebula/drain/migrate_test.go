@@ -35,8 +35,8 @@ func TestHowAVMLeaves(t *testing.T) {
 			cloud.Host(3).State = oned.HostDisabled
 			c.change(cloud, cloud.Add(3, oned.LCMRunning))
 			var said []string
-			order := guestOrder{Service: "one", Node: "n3", For: time.Hour}
-			moved, err := s.moveGuestsHere(t.Context(), "root", order, func(text string) { said = append(said, text) })
+			order := vmOrder{Service: "one", Node: "n3", For: time.Hour}
+			moved, err := s.moveVMsHere(t.Context(), "root", order, func(text string) { said = append(said, text) })
 			accesstest.Expect(t, cloud.Taken(), err, c.want...)
 			isTold := strings.Contains(strings.Join(said, "\n"), "vm1 can't migrate live")
 			if moved.Moved != 1 || isTold != slices.Contains(c.want, byScheduler) {
@@ -54,8 +54,8 @@ func TestOnlyAFewVMsMigrateAtOnce(t *testing.T) {
 			cloud.Add(3, oned.LCMRunning)
 		}
 		most := 0
-		order := guestOrder{Service: "one", Node: "n3", For: time.Hour}
-		moved, err := s.moveGuestsHere(t.Context(), "root", order, func(string) { most = max(most, strings.Count(cloud.Where(), "MIGRATE")) })
+		order := vmOrder{Service: "one", Node: "n3", For: time.Hour}
+		moved, err := s.moveVMsHere(t.Context(), "root", order, func(string) { most = max(most, strings.Count(cloud.Where(), "MIGRATE")) })
 		if err != nil || moved.Moved != vms || most != liveAtOnce {
 			t.Errorf("%+v, %v, with up to %d at once", moved, err, most)
 		}
@@ -68,9 +68,9 @@ func TestVMThatHasBecomeUnknownIsNotMigrated(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		vm := cloud.Add(3, oned.LCMRunning)
 		e := newEvacuation(s)
-		guests := accesstest.Must(e.listGuests(t.Context()))
+		leaving := accesstest.Must(e.listVMs(t.Context()))
 		cloud.Change(func() { vm.LCM = oned.LCMUnknown })
-		err := e.migrateLive(t.Context(), guests[0], 2)
+		err := e.migrateLive(t.Context(), leaving[0], 2)
 		accesstest.Expect(t, cloud.Taken(), err)
 	})
 }

@@ -77,13 +77,13 @@ func (s *Server) awaitOperations(ctx context.Context, service core.ServiceName, 
 }
 
 func (s *Server) listOperations(ctx context.Context, service core.ServiceName, holder core.NodeName) (operations, error) {
-	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, vmsTimeout)
 	defer cancel()
 	return requests.Ask[operations](ctx, s.Server, requests.Caller{Name: "keepone"}, holder, workListOperations, service, func(string) {})
 }
 
 func (s *Server) listOperationsHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) (operations, error) {
-	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, vmsTimeout)
 	defer cancel()
 	var found operations
 	client, err := s.Client(service)

@@ -24,7 +24,7 @@ func TestMoveWaitsForOperations(t *testing.T) {
 		"an operation has failed":    {lcm: accesstest.LCMBootFailure},
 		"a deployment finishes":      {lcm: accesstest.LCMBoot, lasts: 5 * time.Second, waits: 5 * time.Second},
 		"a migration continues":      {lcm: accesstest.LCMMigrate, waits: operationsWait, interrupted: "operation on VM vm1 (MIGRATE): `keepone opennebula reconcile one`"},
-		"the front-end does not say": {lcm: accesstest.LCMBoot, isMute: true, waits: guestsTimeout},
+		"the front-end does not say": {lcm: accesstest.LCMBoot, isMute: true, waits: vmsTimeout},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")

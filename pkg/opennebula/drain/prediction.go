@@ -67,7 +67,7 @@ func (s *Server) predictMigration(ctx context.Context, c requests.Caller, node c
 		if holders[spec.Name] == "" {
 			return opennebula.Migration{}, rpc.Refuse("%s is not running", spec.Name)
 		}
-		order := guestOrder{Service: spec.Name, Node: node}
+		order := vmOrder{Service: spec.Name, Node: node}
 		one, err := requests.Ask[opennebula.Migration](ctx, s.Server, c, holders[spec.Name], workPredictMigration, order, func(string) {})
 		if err != nil {
 			return opennebula.Migration{}, err
@@ -79,7 +79,7 @@ func (s *Server) predictMigration(ctx context.Context, c requests.Caller, node c
 	return all, nil
 }
 
-func (s *Server) predictMigrationHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (opennebula.Migration, error) {
+func (s *Server) predictMigrationHere(ctx context.Context, _ string, order vmOrder, _ func(string)) (opennebula.Migration, error) {
 	ctx, cancel := clock.WithTimeout(ctx, predictionTimeout)
 	defer cancel()
 	reader, err := s.Cloud(order.Service)

@@ -24,7 +24,7 @@ func (s *Server) checkRemoval(ctx context.Context, c requests.Caller, node core.
 		if _, restarts := opennebula.Restarts(&state, service); !restarts || state.Services[service].Stopped {
 			continue
 		}
-		names, err := s.dependentVMs(ctx, c, &state, guestOrder{Service: service, Node: node})
+		names, err := s.dependentVMs(ctx, c, &state, vmOrder{Service: service, Node: node})
 		switch {
 		case err != nil:
 			return rpc.Refuse("it is not known whether VMs depend on %s: %v. Try again when the front-end responds, or use --force", node, err)
@@ -36,7 +36,7 @@ func (s *Server) checkRemoval(ctx context.Context, c requests.Caller, node core.
 }
 
 // dependentVMs names the VMs that OpenNebula lists on a node, or that have not started elsewhere yet. It returns "" for none.
-func (s *Server) dependentVMs(ctx context.Context, c requests.Caller, state *core.State, order guestOrder) (string, error) {
+func (s *Server) dependentVMs(ctx context.Context, c requests.Caller, state *core.State, order vmOrder) (string, error) {
 	holder, err := s.HolderOf(order.Service)
 	if err != nil {
 		return "", err
@@ -45,9 +45,9 @@ func (s *Server) dependentVMs(ctx context.Context, c requests.Caller, state *cor
 	if loss.Value.Open {
 		order.Except = loss.Value.Left
 	}
-	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, vmsTimeout)
 	defer cancel()
-	listed, err := requests.Ask[guestCount](ctx, s.Server, c, holder, workCountGuests, order, func(string) {})
+	listed, err := requests.Ask[vmCount](ctx, s.Server, c, holder, workCountVMs, order, func(string) {})
 	if err != nil || listed.Running > 0 {
 		return cmp.Or(listed.Names, phrase.Count(listed.Running, "virtual machine")), err
 	}

@@ -97,8 +97,8 @@ func (r *evacuationRecords) keep(key evacuationKey, record *evacuationRecord, no
 }
 
 // noteMigrations records when each migration was first seen.
-func (r *evacuationRecord) noteMigrations(guests []guest, now time.Time) {
-	for _, g := range guests {
+func (r *evacuationRecord) noteMigrations(leaving []leavingVM, now time.Time) {
+	for _, g := range leaving {
 		if !g.moving {
 			delete(r.migrating, g.ID)
 		} else if r.migrating[g.ID].IsZero() {
@@ -118,24 +118,24 @@ func (e *evacuation) noteOldMessage(ctx context.Context, vm int) {
 }
 
 // isHeldByLock reports whether a VM is locked, and OpenNebula has not accepted a request to move it.
-func (g guest) isHeldByLock() bool { return g.Lock != oned.Unlocked && !g.Resched && !g.moving }
+func (g leavingVM) isHeldByLock() bool { return g.Lock != oned.Unlocked && !g.Resched && !g.moving }
 
 // allLocked reports whether none of the VMs can move without an operator.
-func allLocked(guests []guest) bool {
-	return !slices.ContainsFunc(guests, func(g guest) bool { return !g.isHeldByLock() })
+func allLocked(leaving []leavingVM) bool {
+	return !slices.ContainsFunc(leaving, func(g leavingVM) bool { return !g.isHeldByLock() })
 }
 
 // reasons returns the VMs that are left, with a reason for each one that is stuck.
-func (e *evacuation) reasons(ctx context.Context, guests []guest) []opennebula.GuestLeft {
-	var left []opennebula.GuestLeft
-	for _, g := range guests {
-		left = append(left, opennebula.GuestLeft{VM: g.ID, Name: g.Name, State: oned.StateName(g.State, g.LCM), Reason: e.whyStuck(ctx, g)})
+func (e *evacuation) reasons(ctx context.Context, leaving []leavingVM) []opennebula.VMLeft {
+	var left []opennebula.VMLeft
+	for _, g := range leaving {
+		left = append(left, opennebula.VMLeft{VM: g.ID, Name: g.Name, State: oned.StateName(g.State, g.LCM), Reason: e.whyStuck(ctx, g)})
 	}
 	return left
 }
 
 // whyStuck returns why a VM does not leave its node. It returns "" for one that is being migrated or waits for its turn.
-func (e *evacuation) whyStuck(ctx context.Context, g guest) string {
+func (e *evacuation) whyStuck(ctx context.Context, g leavingVM) string {
 	switch {
 	case g.LCM == oned.LCMUnknown:
 		return "OpenNebula does not know whether it runs. Check with `virsh list`"
@@ -143,7 +143,7 @@ func (e *evacuation) whyStuck(ctx context.Context, g guest) string {
 		return fmt.Sprintf("it is locked (%s), so OpenNebula refuses to migrate it. Run `onevm unlock %d`, and lock it again after the migration", g.Lock, g.ID)
 	case g.moving:
 		since, seen := e.migrating[g.ID]
-		if seen && clock.Since(ctx, since) > stuckGuests {
+		if seen && clock.Since(ctx, since) > stuckVMs {
 			return "its migration has not finished. `keepone opennebula reconcile` shows whether it was interrupted"
 		}
 		return ""
@@ -163,7 +163,7 @@ func (e *evacuation) whyStuck(ctx context.Context, g guest) string {
 		return ""
 	case d.Message != "" && hasFailed, d.Message != "" && noted && d.Message != old:
 		return d.Message
-	case stalled <= stuckGuests && !hasFailed:
+	case stalled <= stuckVMs && !hasFailed:
 		return ""
 	case g.LCM == oned.LCMRunning && e.live[g.ID] == liveDue && !g.Resched:
 		return "keepone could not read the hosts and VDCs of OpenNebula. Its log on the front-end's node has the error"

@@ -23,7 +23,7 @@ const (
 	// loginWait is how long a node that has booted may need to start sshd and libvirt, and loginEvery is between two tests.
 	loginWait  = 2 * time.Minute
 	loginEvery = 2 * time.Second
-	// enableTimeout limits the holder's work, which continues after the undrain has returned at guestsTimeout.
+	// enableTimeout limits the holder's work, which continues after the undrain has returned at vmsTimeout.
 	enableTimeout = loginWait + time.Minute
 	// offlinePause lets OpenNebula finish stopping a host's monitoring agent, which would otherwise stop the new one.
 	offlinePause = time.Second
@@ -32,13 +32,13 @@ const (
 // enableHost makes every front-end enable a node that a drain has disabled. It returns a message for the operator, and
 // whether the work is complete.
 func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.NodeName) (text string, done bool) {
-	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, vmsTimeout)
 	defer cancel()
 	var texts []string
 	done = true
 	for service, holder := range s.RunningFrontEnds() {
 		waitsFor := ""
-		text, err := requests.Ask[string](ctx, s.Server, c, holder, workEnableHost, guestOrder{Service: service, Node: node}, func(line string) { waitsFor = line })
+		text, err := requests.Ask[string](ctx, s.Server, c, holder, workEnableHost, vmOrder{Service: service, Node: node}, func(line string) { waitsFor = line })
 		switch {
 		case err == nil:
 		case rpc.IsRefused(err):
@@ -66,7 +66,7 @@ func (s *Server) returnHost(ctx context.Context, c requests.Caller, node core.No
 }
 
 // enableHostHere removes the drain's mark last, so that a repeated undrain completes an interrupted one.
-func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder, say func(string)) (string, error) {
+func (s *Server) enableHostHere(ctx context.Context, _ string, order vmOrder, say func(string)) (string, error) {
 	ctx, cancel := clock.WithTimeout(ctx, enableTimeout)
 	defer cancel()
 	key := evacuationKey{order.Service, order.Node}
@@ -108,7 +108,7 @@ func waitsForLogin(node core.NodeName) string {
 
 // resetMonitoring sets a host offline if OpenNebula has had no data from it since its last boot. OpenNebula then starts
 // the host's monitoring agent when the host is enabled, and not only minutes later.
-func (s *Server) resetMonitoring(ctx context.Context, client *oned.Client, host oned.Host, order guestOrder, say func(string)) error {
+func (s *Server) resetMonitoring(ctx context.Context, client *oned.Client, host oned.Host, order vmOrder, say func(string)) error {
 	booted := s.Cluster.State().Machines[order.Node].Booted
 	if booted == 0 {
 		return nil
@@ -140,7 +140,7 @@ func (s *Server) resetMonitoring(ctx context.Context, client *oned.Client, host 
 
 // awaitLogin waits until the front-end can log in to a host. OpenNebula tries once to start the agent, and after a failure
 // the host is in state ERROR for minutes.
-func (s *Server) awaitLogin(ctx context.Context, host string, order guestOrder, say func(string)) error {
+func (s *Server) awaitLogin(ctx context.Context, host string, order vmOrder, say func(string)) error {
 	for began := clock.Now(ctx); ; {
 		err := s.ReachLibvirt(ctx, order.Service, host)
 		if err == nil || errors.Is(err, libvirt.ErrNone) {

@@ -94,7 +94,7 @@ func (s *Server) enableMarkedHosts(ctx context.Context, service core.ServiceName
 			continue
 		}
 		s.Log.Info("enabling a host that a drain has left disabled", "service", string(service), "host", host.Name)
-		_, failure := s.enableHostHere(ctx, "", guestOrder{Service: service, Node: node}, func(string) {})
+		_, failure := s.enableHostHere(ctx, "", vmOrder{Service: service, Node: node}, func(string) {})
 		err = errors.Join(err, failure)
 	}
 	return err

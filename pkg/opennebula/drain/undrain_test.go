@@ -110,7 +110,7 @@ func TestUndrainStopsAtAFailure(t *testing.T) {
 		vm := m.cloud.Add(3, oned.LCMRunning)
 		vm.Resched, vm.Pinned = true, "no capacity"
 		return m.Daemon, m.cloud, func() error {
-			_, err := m.enableHostHere(t.Context(), "root", guestOrder{Service: "one", Node: "n3"}, requeststest.Silently)
+			_, err := m.enableHostHere(t.Context(), "root", vmOrder{Service: "one", Node: "n3"}, requeststest.Silently)
 			return err
 		}
 	}, "ssh")
@@ -175,7 +175,7 @@ func TestUndrainThatWaitsForALogin(t *testing.T) {
 			m.refuseLogins("n3")
 			ctx, began, first := accesstest.Within(t, c.patience), time.Now(), make(chan error)
 			go func() {
-				_, err := m.enableHostHere(ctx, "root", guestOrder{Service: "one", Node: "n3"}, requeststest.Silently)
+				_, err := m.enableHostHere(ctx, "root", vmOrder{Service: "one", Node: "n3"}, requeststest.Silently)
 				first <- err
 			}()
 			synctest.Wait()

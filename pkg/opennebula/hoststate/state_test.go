@@ -139,7 +139,7 @@ func TestOnlyABootOrAProofForTheWholeNodeIsADownEvent(t *testing.T) {
 		"the same text elsewhere":   {core.Event{Kind: core.EventConfig, Reason: booted}, false},
 		"powered off":               {core.Event{Kind: core.EventFence, Proof: core.ProofBMCOff}, true},
 		"cut off from its storage":  {core.Event{Kind: core.EventFence, Proof: core.ProofStorage}, false},
-		"a later event of the loss": {core.Event{Kind: core.EventGuests, Proof: core.ProofBMCOff}, false},
+		"a later event of the loss": {core.Event{Kind: core.EventVMs, Proof: core.ProofBMCOff}, false},
 	} {
 		if got := IsDownEvent(c.event); got != c.want {
 			t.Errorf("%s: %t", name, got)

@@ -269,12 +269,12 @@ func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error
 	c.Service = r.Service
 	switch {
 	case l.allClear:
-		c.EventKind = core.EventGuests
+		c.EventKind = core.EventVMs
 		c.Node = name
 		c.Reason = fmt.Sprintf("%s is heard again without a reboot, and its VMs were not touched", name)
 		c.Facts = history.VMsUntouched.Facts()
 	case isDue:
-		c.EventKind = core.EventGuests
+		c.EventKind = core.EventVMs
 		c.Node = name
 		c.Proof = l.Proof
 		c.Reason = l.row().Reason(name)

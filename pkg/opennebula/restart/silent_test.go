@@ -20,7 +20,7 @@ func (w *world) silenceN1(power string, then time.Duration) {
 	w.change(then, func() { w.silence(n1, power) })
 }
 
-func TestHangingNodeIsFencedOnlyAfterGuestsAfter(t *testing.T) {
+func TestHangingNodeIsFencedOnlyAfterVMsAfter(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addVM("RUNNING", n1)
 		w.silenceN1("on", guestsAfter-time.Second)

@@ -86,7 +86,7 @@ func (w *world) addVMOnCeph() *worldVM {
 
 const movesFirstVM = "cut off n1 for [0]; disable n1; lose n1; migrate vm0 to n2"
 
-func TestUnpluggedNodeIsCutOffAtGuestsAfter(t *testing.T) {
+func TestUnpluggedNodeIsCutOffAtVMsAfter(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.withStorageFence()
 		w.addVMOnCeph()

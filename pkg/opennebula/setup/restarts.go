@@ -145,8 +145,8 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	state := s.Cluster.State()
 	setup, on := opennebula.Restarts(&state, f.Service)
 	check := api.Check{What: "restart", OK: true}
-	switch guests := state.Spec.Service(f.Service).Guests.WithDefaults(); {
-	case guests.ByHook:
+	switch vms := state.Spec.Service(f.Service).Guests.WithDefaults(); {
+	case vms.ByHook:
 		check.Text = `with restart_by = "hook", only OpenNebula's host hook restarts the VMs of a lost host`
 	case !state.HasTables():
 		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after `keepone upgrade finalize` and " + f.again()
@@ -154,7 +154,7 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after " + f.again()
 	default:
 		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", phrase.DurationSetting(state.GuestsAfter(f.Service)))
-		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience && !guests.NoCrashRestart {
+		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience && !vms.NoCrashRestart {
 			check.Text += ". It restarts VMs that crash after " + f.again()
 		}
 	}

@@ -30,12 +30,12 @@ func NewServer(daemon *access.Daemon, fencer *hostfence.Server, locks restart.Lo
 
 // Handle adds the shutdown and the start of VMs, and the forecast of restarts, to the server of requests.
 func (s *Server) Handle() {
-	requests.Handle(s.Server, opennebula.MethodSwitchGuests, rpc.AccessChange, s.switchGuests)
-	requests.Handle(s.Server, opennebula.MethodStopGuests, rpc.AccessChange, s.stopGuests)
+	requests.Handle(s.Server, opennebula.MethodSwitchVMs, rpc.AccessChange, s.switchVMs)
+	requests.Handle(s.Server, opennebula.MethodStopVMs, rpc.AccessChange, s.stopVMs)
 	requests.Handle(s.Server, opennebula.MethodForecast, rpc.AccessRead, s.forecast)
-	requests.HandleWork(s.Server, workSwitchGuests, s.switchGuestsHere)
-	requests.HandleWork(s.Server, workListGuests, s.listGuestsHere)
-	requests.HandleWork(s.Server, workPowerOffGuests, s.powerOffGuestsHere)
+	requests.HandleWork(s.Server, workSwitchVMs, s.switchVMsHere)
+	requests.HandleWork(s.Server, workListVMs, s.listVMsHere)
+	requests.HandleWork(s.Server, workPowerOffVMs, s.powerOffVMsHere)
 	requests.HandleWork(s.Server, workHypervisor, s.hypervisorHere)
 	requests.HandleWork(s.Server, workForecast, s.forecastHere)
 }

@@ -19,7 +19,7 @@ import (
 type startRound struct {
 	server *Server
 	client *oned.Client
-	ask    opennebula.SwitchGuests
+	ask    opennebula.SwitchVMs
 	vms    []oned.VM
 	most   int // starts per host
 

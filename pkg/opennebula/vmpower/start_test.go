@@ -49,7 +49,7 @@ func TestStartAfterAFailedMigration(t *testing.T) {
 				return libvirt.Domains{}, nil
 			}
 			accesstest.WatchSteps(s.Daemon, cloud).Fail("ssh", c.failing)
-			_, err := startGuests(t, s, 2, 3)
+			_, err := startVMs(t, s, 2, 3)
 			want := []string{plainStart}
 			if c.fails == "" {
 				want = append(want, doubtfulStart)
@@ -68,7 +68,7 @@ func TestStartNeedsTheHistoryOfEachVM(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
 			cloud.Add(2, 0).State = oned.StatePoweroff
 			accesstest.WatchSteps(s.Daemon, cloud).Fail(failing)
-			_, err := startGuests(t, s, 1)
+			_, err := startVMs(t, s, 1)
 			if orders := cloud.Taken(); !accesstest.ErrorContains(err, fails) || (orders == nil) != (fails != "") {
 				t.Errorf("did %q, %v", orders, err)
 			}
@@ -100,11 +100,11 @@ func TestOrderlyStopAfterARollback(t *testing.T) {
 			for range 3 {
 				cloud.Add(2, oned.LCMRunning)
 			}
-			listed, err := s.switchGuests(t.Context(), accesstest.Root, opennebula.SwitchGuests{Service: "one", Action: opennebula.ListRunning}, nil)
+			listed, err := s.switchVMs(t.Context(), accesstest.Root, opennebula.SwitchVMs{Service: "one", Action: opennebula.ListRunning}, nil)
 			if fmt.Sprint(listed) != c.listed || (err == nil) != compared {
 				t.Errorf("list: %v, %v", listed, err)
 			}
-			if _, err := startGuests(t, s, 1); (err == nil) != compared {
+			if _, err := startVMs(t, s, 1); (err == nil) != compared {
 				t.Errorf("start: %v", err)
 			}
 		})

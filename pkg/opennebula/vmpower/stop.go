@@ -32,7 +32,7 @@ const (
 // stopMemory is what the leader keeps between the rounds of one shutdown. Another leader begins without it, which only
 // repeats requests.
 type stopMemory struct {
-	shutdown  core.Time // opennebula.StopGuests.Began
+	shutdown  core.Time // opennebula.StopVMs.Began
 	began     time.Time // of the first round
 	rounds    int
 	responded map[string]time.Time // the last response of each host
@@ -80,7 +80,7 @@ func (m *stopMemories) keep(memory *stopMemory) {
 
 // stopRound is one round.
 type stopRound struct {
-	ask    opennebula.StopGuests
+	ask    opennebula.StopVMs
 	state  core.State
 	view   core.View
 	now    time.Time // when the hosts had responded
@@ -94,7 +94,7 @@ type stopRound struct {
 type stopCloud struct {
 	service core.ServiceName
 	holder  core.NodeName // empty unless the front-end runs or starts on a node that sends heartbeats
-	listing *guestListing // nil if it has not responded
+	listing *vmListing    // nil if it has not responded
 
 	add      opennebula.Stopped // to its row
 	powerOff powerOffOrder
@@ -123,7 +123,7 @@ func (h *stopHost) key() string {
 	return h.Name
 }
 
-func (s *Server) stopGuests(ctx context.Context, _ requests.Caller, ask opennebula.StopGuests, _ func(any) error) (opennebula.Stopping, error) {
+func (s *Server) stopVMs(ctx context.Context, _ requests.Caller, ask opennebula.StopVMs, _ func(any) error) (opennebula.Stopping, error) {
 	r := &stopRound{ask: ask, state: s.Cluster.State()}
 	if r.state.Level < core.LevelStoppedVMs {
 		return opennebula.Stopping{}, rpc.Refuse("the upgrade is not finalised: run `keepone upgrade finalize`")
@@ -192,7 +192,7 @@ func (s *Server) readClouds(ctx context.Context, r *stopRound) {
 		}
 		reading.Go(ctx, func(ctx context.Context) {
 			order := listOrder{Service: c.service, Priorities: r.ask.Shed != nil}
-			if listing, err := askNode[guestListing](ctx, s, c.holder, timeout, workListGuests, order); err == nil {
+			if listing, err := askNode[vmListing](ctx, s, c.holder, timeout, workListVMs, order); err == nil {
 				c.listing = &listing
 			}
 		})
@@ -335,7 +335,7 @@ func (s *Server) sendStops(ctx context.Context, r *stopRound) {
 		}
 		order.Service, order.Basis = c.service, r.ask.Basis
 		sending.Go(ctx, func(ctx context.Context) {
-			if _, err := askNode[struct{}](ctx, s, c.holder, switchTimeout, workPowerOffGuests, order); err != nil {
+			if _, err := askNode[struct{}](ctx, s, c.holder, switchTimeout, workPowerOffVMs, order); err != nil {
 				s.Log.Warn("OpenNebula has not shut down some virtual machines", "service", string(c.service), "err", err)
 				for _, record := range c.asked {
 					r.markUnsent(record)

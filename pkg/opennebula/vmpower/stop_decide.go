@@ -247,12 +247,12 @@ func (r *stopRound) stopByOpenNebula(h *stopHost, vm listedVM) {
 	c, state := h.cloud, vm.state()
 	record := r.recordOf(h, vm.ID)
 	isIdle := state.Phase == vmstate.Running || state.Phase == vmstate.Unknown
-	awaitsGuest := state.Name == "SHUTDOWN_POWEROFF" && !record.poweredOff
+	awaitsVM := state.Name == "SHUTDOWN_POWEROFF" && !record.poweredOff
 	switch request := r.nextRequest(record); {
 	case request == shutdownRequest && isIdle:
 		c.powerOff.ShutDown = append(c.powerOff.ShutDown, vm.ID)
 		c.asked = append(c.asked, record)
-	case request == powerOffRequest && (isIdle || awaitsGuest):
+	case request == powerOffRequest && (isIdle || awaitsVM):
 		c.powerOff.CutOff = append(c.powerOff.CutOff, vm.ID)
 		record.poweredOff = true
 	default:

@@ -27,7 +27,7 @@ func TestOnlyCurrentDescriptionsOfVMsAreRecorded(t *testing.T) {
 			r.state.Services = map[core.ServiceName]core.Service{"one": {TurnedBack: core.TurnedBack{Cause: core.TurnRollback}}}
 		}
 		listed := listedHost{Name: "kvm1", VMs: []listedVM{{ID: 4, State: c.state}}}
-		cloud := &stopCloud{service: "one", listing: &guestListing{Hosts: []listedHost{listed}}}
+		cloud := &stopCloud{service: "one", listing: &vmListing{Hosts: []listedHost{listed}}}
 		r.add(&stopHost{listedHost: listed, cloud: cloud, domains: libvirt.Domains{4: false}, described: c.described}, 4)
 		seen, isRecorded := mergeSeen(map[int]opennebula.SeenVM{4: {Host: "earlier"}}, cloud.add.Seen)[4]
 		if isRecorded != c.isRecorded || (isRecorded && seen.Host != "kvm1") {

@@ -108,10 +108,10 @@ func (r *stopRig) row() opennebula.Stopped {
 }
 
 // round makes a round after a pause. It checks the requests, and the fields of the result that are not empty.
-func (r *stopRig) round(pause time.Duration, ask opennebula.StopGuests, sent, result string) {
+func (r *stopRig) round(pause time.Duration, ask opennebula.StopVMs, sent, result string) {
 	r.t.Helper()
 	time.Sleep(pause)
-	found, err := r.server.stopGuests(r.t.Context(), accesstest.Root, ask, nil)
+	found, err := r.server.stopVMs(r.t.Context(), accesstest.Root, ask, nil)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	slices.Sort(r.sent)
@@ -133,7 +133,7 @@ func (r *stopRig) wantRecorded(want string) {
 	}
 }
 
-var gently, hard = opennebula.StopGuests{}, opennebula.StopGuests{Hard: true}
+var gently, hard = opennebula.StopVMs{}, opennebula.StopVMs{Hard: true}
 
 const running = oned.LCMRunning
 
@@ -159,7 +159,7 @@ func TestShutdownRequestsAreRepeatedUntilThePowerOff(t *testing.T) {
 		r.round(0, hard, "n2 destroy one-1; n3 shutdown one-4", "Running:[1 4] PoweredOff:[1]")
 		delete(r.domains["n2"], 1)
 		r.round(leastShutdownTime, hard, "n3 destroy one-4", "Running:[4] PoweredOff:[1 4]")
-		r.round(0, opennebula.StopGuests{Began: 1}, "n3 shutdown one-4", "Running:[4]")
+		r.round(0, opennebula.StopVMs{Began: 1}, "n3 shutdown one-4", "Running:[4]")
 	})
 }
 
@@ -210,7 +210,7 @@ func TestUndeliveredShutdownRequestDoesNotCount(t *testing.T) {
 				}
 				return nil
 			})
-			if _, err := r.server.stopGuests(t.Context(), accesstest.Root, gently, nil); len(r.sent) > 0 {
+			if _, err := r.server.stopVMs(t.Context(), accesstest.Root, gently, nil); len(r.sent) > 0 {
 				t.Fatalf("sent %q, %v", r.sent, err)
 			}
 			isBroken = false
@@ -297,7 +297,7 @@ func TestShutdownWithoutTheFrontEnd(t *testing.T) {
 			r.add(4, running, "accepted")
 			c.change(r)
 			began := time.Now()
-			found, err := r.server.stopGuests(t.Context(), accesstest.Root, gently, nil)
+			found, err := r.server.stopVMs(t.Context(), accesstest.Root, gently, nil)
 			if len(r.sent) != 2 || fmt.Sprint(found.Running) != "[1 2]" || time.Since(began) > firstListingTimeout || err != nil {
 				t.Errorf("sent %q within %s: %+v, %v", r.sent, time.Since(began), found, err)
 			}
@@ -364,7 +364,7 @@ func TestShedSelectsByPriorityAndHost(t *testing.T) {
 			}
 			r.add(1, running, "")
 			r.domains["n3"][9] = "accepted" // its priority is not known
-			r.round(0, opennebula.StopGuests{Shed: &c.shed}, c.sent, c.result)
+			r.round(0, opennebula.StopVMs{Shed: &c.shed}, c.sent, c.result)
 		})
 	}
 }
@@ -408,9 +408,9 @@ func TestShutdownOfAnEarlierPlanStopsNoVM(t *testing.T) {
 			state.Tables = map[core.TableName]map[string]core.Row{"power": {"plan": {Version: 7}}}
 		})
 		basis := opennebula.RowVersion{Table: "power", Key: "plan", Version: 6}
-		_, ofRound := r.server.stopGuests(t.Context(), accesstest.Root, opennebula.StopGuests{Basis: basis}, nil)
+		_, ofRound := r.server.stopVMs(t.Context(), accesstest.Root, opennebula.StopVMs{Basis: basis}, nil)
 		_, ofNode := r.server.hypervisorHere(t.Context(), "", hypervisorOrder{ShutDown: []int{1}, Basis: basis}, nil)
-		_, ofHolder := r.server.powerOffGuestsHere(t.Context(), "", powerOffOrder{Service: "one", ShutDown: []int{1}, Basis: basis}, nil)
+		_, ofHolder := r.server.powerOffVMsHere(t.Context(), "", powerOffOrder{Service: "one", ShutDown: []int{1}, Basis: basis}, nil)
 		for _, err := range []error{ofRound, ofNode, ofHolder} {
 			if !accesstest.ErrorContains(err, "has changed") || len(r.sent) > 0 || !r.row().IsEmpty() {
 				t.Errorf("%v, sent %q, recorded %+v", err, r.sent, r.row())
@@ -427,11 +427,11 @@ func TestFailedVMsTakeNoTurns(t *testing.T) {
 		vms = append(vms, oned.VM{ID: id, State: oned.StateActive, LCM: accesstest.LCMBootFailure})
 	}
 	vms = append(vms, oned.VM{ID: most, State: oned.StateActive, LCM: running})
-	if _, listed := switchOrders(vms, opennebula.SwitchGuests{Action: opennebula.ListRunning}, most); !slices.Equal(listed, []int{most}) {
+	if _, listed := switchOrders(vms, opennebula.SwitchVMs{Action: opennebula.ListRunning}, most); !slices.Equal(listed, []int{most}) {
 		t.Errorf("%v are listed as running", listed)
 	}
 	vms[most].State, vms[most].LCM = oned.StatePoweroff, 0
-	start := opennebula.SwitchGuests{Action: opennebula.Start, VMs: []int{0, 1, 2, 3, most}} // an older holder has listed all
+	start := opennebula.SwitchVMs{Action: opennebula.Start, VMs: []int{0, 1, 2, 3, most}} // an older holder has listed all
 	if got := fmt.Sprint(switchOrders(vms, start, most)); got != "[4] [4]" {
 		t.Errorf("due and open are %s", got)
 	}

@@ -19,9 +19,9 @@ import (
 // This file contains what the nodes do for a round of switch_stop.go.
 
 const (
-	workListGuests     = "opennebula-list-guests"      // of a holder: listOrder → guestListing
-	workPowerOffGuests = "opennebula-power-off-guests" // of a holder: powerOffOrder
-	workHypervisor     = "hypervisor"                  // of any node: hypervisorOrder → hypervisorResponse
+	workListVMs     = "opennebula-list-guests"      // of a holder: listOrder → vmListing
+	workPowerOffVMs = "opennebula-power-off-guests" // of a holder: powerOffOrder
+	workHypervisor  = "hypervisor"                  // of any node: hypervisorOrder → hypervisorResponse
 )
 
 type listOrder struct {
@@ -29,8 +29,8 @@ type listOrder struct {
 	Priorities bool
 }
 
-// guestListing contains the hosts of a front-end, with their active VMs.
-type guestListing struct{ Hosts []listedHost }
+// vmListing contains the hosts of a front-end, with their active VMs.
+type vmListing struct{ Hosts []listedHost }
 
 type listedHost struct {
 	Name       string
@@ -47,21 +47,21 @@ type listedVM struct {
 
 func (vm listedVM) state() vmstate.State { return vmstate.Named(vm.State) }
 
-func (s *Server) listGuestsHere(ctx context.Context, _ string, order listOrder, _ func(string)) (guestListing, error) {
+func (s *Server) listVMsHere(ctx context.Context, _ string, order listOrder, _ func(string)) (vmListing, error) {
 	ctx, cancel := clock.WithTimeout(ctx, listingTimeout)
 	defer cancel()
 	client, err := s.Client(order.Service)
 	if err != nil {
-		return guestListing{}, err
+		return vmListing{}, err
 	}
 	inventory, err := cloud.Read(ctx, client)
 	if err == nil && order.Priorities {
 		err = inventory.ReadDetails(ctx, client, idsOf(inventory.VMs, isActive))
 	}
 	if err != nil {
-		return guestListing{}, access.Unanswered(order.Service, err)
+		return vmListing{}, access.Unanswered(order.Service, err)
 	}
-	var listing guestListing
+	var listing vmListing
 	for _, offer := range inventory.Hosts {
 		host := listedHost{Name: offer.Name, HasLibvirt: offer.HasLibvirt(), Failed: offer.State.Failed()}
 		for _, vm := range inventory.VMs {
@@ -92,7 +92,7 @@ type powerOffOrder struct {
 	Basis            opennebula.RowVersion
 }
 
-func (s *Server) powerOffGuestsHere(ctx context.Context, _ string, order powerOffOrder, _ func(string)) (struct{}, error) {
+func (s *Server) powerOffVMsHere(ctx context.Context, _ string, order powerOffOrder, _ func(string)) (struct{}, error) {
 	ctx, cancel := clock.WithTimeout(ctx, switchTimeout)
 	defer cancel()
 	client, err := s.Client(order.Service)

@@ -17,21 +17,21 @@ import (
 
 // This file and switch_start.go switch VMs by OpenNebula's drivers, for a roll, and for a leader in a cluster of level 15.
 
-const workSwitchGuests = "opennebula-switch-guests"
+const workSwitchVMs = "opennebula-switch-guests"
 
 // switchTimeout limits one round. The next round sends the commands that this one did not reach.
 const switchTimeout = 10 * time.Second
 
-func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask opennebula.SwitchGuests, _ func(any) error) ([]int, error) {
+func (s *Server) switchVMs(ctx context.Context, c requests.Caller, ask opennebula.SwitchVMs, _ func(any) error) ([]int, error) {
 	holder := s.RunningFrontEnds()[ask.Service]
 	if holder == "" {
 		return nil, rpc.Refuse("%s is not running", ask.Service)
 	}
-	return requests.Ask[[]int](ctx, s.Server, c, holder, workSwitchGuests, ask, func(string) {})
+	return requests.Ask[[]int](ctx, s.Server, c, holder, workSwitchVMs, ask, func(string) {})
 }
 
-// switchGuestsHere sends one round of commands, and returns the VMs that are not yet in the wanted state.
-func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.SwitchGuests, _ func(string)) ([]int, error) {
+// switchVMsHere sends one round of commands, and returns the VMs that are not yet in the wanted state.
+func (s *Server) switchVMsHere(ctx context.Context, _ string, ask opennebula.SwitchVMs, _ func(string)) ([]int, error) {
 	ctx, cancel := clock.WithTimeout(ctx, switchTimeout)
 	defer cancel()
 	client, err := s.Client(ask.Service)
@@ -85,7 +85,7 @@ func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) 
 
 // switchOrders returns the VMs that get the command now, and those that are not yet in the wanted state. It limits how many
 // VMs start on one host at a time.
-func switchOrders(vms []oned.VM, ask opennebula.SwitchGuests, most int) (due, open []int) {
+func switchOrders(vms []oned.VM, ask opennebula.SwitchVMs, most int) (due, open []int) {
 	if ask.Action == opennebula.ListRunning {
 		return nil, idsOf(vms, func(vm oned.VM) bool { return isRunning(vm) || isUnderWay(vm) })
 	}

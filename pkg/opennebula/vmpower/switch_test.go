@@ -24,7 +24,7 @@ func TestSwitchOrders(t *testing.T) {
 		opennebula.ListRunning: "[] [0 1 5]", opennebula.ShutDown: "[0] [0 1]", opennebula.CutOff: "[0 1] [0 1]", opennebula.Start: "[2] [1 2 3]",
 		opennebula.ListLocked: "[] [0 2]",
 	} {
-		if got := fmt.Sprint(switchOrders(vms, opennebula.SwitchGuests{Action: action, VMs: []int{0, 1, 2, 3}}, 2)); got != want {
+		if got := fmt.Sprint(switchOrders(vms, opennebula.SwitchVMs{Action: action, VMs: []int{0, 1, 2, 3}}, 2)); got != want {
 			t.Errorf("%q: due and open are %s, and not %s", action, got, want)
 		}
 	}
@@ -44,15 +44,15 @@ func TestStartsPerHost(t *testing.T) {
 		"a requested VM is on hold":   {oned.VM{ID: 1, State: oned.StateHold}, 1, "[2] [2]"},
 		"another VM boots":            {oned.VM{ID: 9, State: oned.StateActive}, 1, "[2] [2]"},
 	} {
-		ask := opennebula.SwitchGuests{Action: opennebula.Start, VMs: []int{1, 2}}
+		ask := opennebula.SwitchVMs{Action: opennebula.Start, VMs: []int{1, 2}}
 		if got := fmt.Sprint(switchOrders([]oned.VM{c.other, off}, ask, c.most)); got != c.want {
 			t.Errorf("%s: due and open are %s, and not %s", name, got, c.want)
 		}
 	}
 }
 
-func startGuests(t *testing.T, s *Server, vms ...int) ([]int, error) {
-	return s.switchGuests(t.Context(), accesstest.Root, opennebula.SwitchGuests{Service: "one", Action: opennebula.Start, VMs: vms}, nil)
+func startVMs(t *testing.T, s *Server, vms ...int) ([]int, error) {
+	return s.switchVMs(t.Context(), accesstest.Root, opennebula.SwitchVMs{Service: "one", Action: opennebula.Start, VMs: vms}, nil)
 }
 
 // TestRefusedStartDoesNotStopTheOthers: the VM stays open, and the next round repeats its order.
@@ -63,14 +63,14 @@ func TestRefusedStartDoesNotStopTheOthers(t *testing.T) {
 		cloud.Add(2, 0).State = oned.StatePoweroff
 		cloud.Add(3, 0).State = oned.StatePoweroff
 		cloud.VMs[0].Lock = oned.LockUse
-		accesstest.Must(startGuests(t, s, 1, 2))
-		open, err := startGuests(t, s, 1, 2)
+		accesstest.Must(startVMs(t, s, 1, 2))
+		open, err := startVMs(t, s, 1, 2)
 		if err != nil || fmt.Sprint(open) != "[1]" || log.Warnings() != 2 {
 			t.Errorf("open %v, %v; %d warnings", open, err, log.Warnings())
 		}
 		cloud.Change(func() { cloud.Takes = switchTimeout * 2 / 3 })
-		stop := opennebula.SwitchGuests{Service: "one", Action: opennebula.ShutDown, VMs: []int{2}}
-		if _, err := s.switchGuests(t.Context(), accesstest.Root, stop, nil); err != nil || log.Warnings() != 2 {
+		stop := opennebula.SwitchVMs{Service: "one", Action: opennebula.ShutDown, VMs: []int{2}}
+		if _, err := s.switchVMs(t.Context(), accesstest.Root, stop, nil); err != nil || log.Warnings() != 2 {
 			t.Errorf("the end of a round is logged as a failure: %v", err)
 		}
 		time.Sleep(switchTimeout) // oned still works on the call
@@ -85,8 +85,8 @@ func TestRoundOfAnEarlierPlanIsRefused(t *testing.T) {
 			state.Tables = map[core.TableName]map[string]core.Row{"power": {"plan": {Version: 7}}}
 		})
 		for version, isRefused := range map[uint64]bool{6: true, 7: false, 8: false} {
-			stop := opennebula.SwitchGuests{Service: "one", Action: opennebula.ShutDown, Basis: opennebula.RowVersion{Table: "power", Key: "plan", Version: version}}
-			if _, err := s.switchGuests(t.Context(), accesstest.Root, stop, nil); accesstest.ErrorContains(err, "has changed") != isRefused {
+			stop := opennebula.SwitchVMs{Service: "one", Action: opennebula.ShutDown, Basis: opennebula.RowVersion{Table: "power", Key: "plan", Version: version}}
+			if _, err := s.switchVMs(t.Context(), accesstest.Root, stop, nil); accesstest.ErrorContains(err, "has changed") != isRefused {
 				t.Errorf("from version %d: %v", version, err)
 			}
 		}
@@ -98,14 +98,14 @@ func TestUnknownVMsAreNotReportedAsSwitched(t *testing.T) {
 	accesstest.BreakEachStep(t, func(t *testing.T) (*access.Daemon, *accesstest.Oned, func() error) {
 		s, _, cloud := newCloud(t, "")
 		return s.Daemon, cloud, func() error {
-			_, err := startGuests(t, s)
+			_, err := startVMs(t, s)
 			return err
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, _ := newCloud(t, "")
 		cluster.StopService()
-		if _, err := startGuests(t, s); !accesstest.ErrorContains(err, "one is not running") {
+		if _, err := startVMs(t, s); !accesstest.ErrorContains(err, "one is not running") {
 			t.Errorf("without the front-end: %v", err)
 		}
 	})

@@ -28,20 +28,20 @@ func Leave(ctx context.Context, d *step.Daemon, state *core.State, a plan.Evacua
 	switch a.Step {
 	case plan.StepFlag:
 		return step.WaitFor(d.FlagOSDs(ctx, state, a.NoOut))
-	case plan.StepGuests:
-		return MoveGuests(ctx, d, state, a.Node)
+	case plan.StepMoveVMs:
+		return MoveVMs(ctx, d, state, a.Node)
 	case plan.StepDrain:
 		if result := DrainServices(ctx, d, state, a.Node, by); !result.IsDone() {
 			return result
 		}
 		// A VM may have started on the node since the previous step, for example after a shutdown of the cluster.
-		return MoveGuests(ctx, d, state, a.Node)
+		return MoveVMs(ctx, d, state, a.Node)
 	}
 	return step.Wait("this version of keepone does not know the step %q", a.Step)
 }
 
 // NextStep maps each step of Leave, except the last, to its successor.
-var NextStep = map[plan.Step]plan.Step{plan.StepFlag: plan.StepGuests, plan.StepGuests: plan.StepDrain}
+var NextStep = map[plan.Step]plan.Step{plan.StepFlag: plan.StepMoveVMs, plan.StepMoveVMs: plan.StepDrain}
 
 // DrainServices drains a node, and waits until its services run on other nodes.
 func DrainServices(ctx context.Context, d *step.Daemon, state *core.State, node core.NodeName, by string) step.Result {

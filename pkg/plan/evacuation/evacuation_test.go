@@ -12,13 +12,13 @@ import (
 )
 
 func TestRollNamesTheStuckVM(t *testing.T) {
-	waits, stuck := opennebula.GuestLeft{Name: "web"}, opennebula.GuestLeft{Name: "db", Reason: "No host has enough memory."}
-	for want, left := range map[string][]opennebula.GuestLeft{
+	waits, stuck := opennebula.VMLeft{Name: "web"}, opennebula.VMLeft{Name: "db", Reason: "No host has enough memory."}
+	for want, left := range map[string][]opennebula.VMLeft{
 		"1 is left, web":          {waits},
 		"2 are left, such as web": {waits, waits},
 		"2 are left, such as db: No host has enough memory": {waits, stuck},
 	} {
-		if got := GuestsLeftText(left); got != want {
+		if got := VMsLeftText(left); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
@@ -41,18 +41,18 @@ func TestLeave(t *testing.T) {
 	}{
 		{plan.StepFlag, vm(), "noout b", ""},
 		{plan.StepFlag, fails("noout"), "", "noout fails"},
-		{plan.StepGuests, vm(plantest.VM{}), "migrate vm0", ""},
-		{plan.StepGuests, vm(plantest.VM{Slow: true}), "", "1 is left, vm0"},
-		{plan.StepGuests, vm(plantest.VM{Slow: true, Phantom: true}), "", "1 is left, vm0"},
-		{plan.StepGuests, vm(plantest.VM{Unlisted: true}), "", "b still runs the VM one-0: OpenNebula does not list it"},
-		{plan.StepGuests, vm(plantest.VM{Unlisted: true}, plantest.VM{Unlisted: true}), "", "b still runs 2 VMs, such as one-0"},
-		{plan.StepGuests, func(c *plantest.Cluster) { c.Foreign["b"] = []string{"dns"} }, "", "b still runs the VM dns: OpenNebula does not manage it"},
-		{plan.StepGuests, fails(opennebula.MethodGuests), "", "opennebula-guests fails"},
-		{plan.StepGuests, fails(opennebula.MethodDomains), "", "b may run VMs"},
-		{plan.StepGuests, (*plantest.Cluster).StopFrontEnd, "", ""},
-		{plan.StepGuests, func(c *plantest.Cluster) { vm(plantest.VM{})(c); c.StopFrontEnd() }, "", "b still runs the VM one-0: the front-end is stopped"},
+		{plan.StepMoveVMs, vm(plantest.VM{}), "migrate vm0", ""},
+		{plan.StepMoveVMs, vm(plantest.VM{Slow: true}), "", "1 is left, vm0"},
+		{plan.StepMoveVMs, vm(plantest.VM{Slow: true, Phantom: true}), "", "1 is left, vm0"},
+		{plan.StepMoveVMs, vm(plantest.VM{Unlisted: true}), "", "b still runs the VM one-0: OpenNebula does not list it"},
+		{plan.StepMoveVMs, vm(plantest.VM{Unlisted: true}, plantest.VM{Unlisted: true}), "", "b still runs 2 VMs, such as one-0"},
+		{plan.StepMoveVMs, func(c *plantest.Cluster) { c.Foreign["b"] = []string{"dns"} }, "", "b still runs the VM dns: OpenNebula does not manage it"},
+		{plan.StepMoveVMs, fails(opennebula.MethodMoveVMs), "", "opennebula-guests fails"},
+		{plan.StepMoveVMs, fails(opennebula.MethodDomains), "", "b may run VMs"},
+		{plan.StepMoveVMs, (*plantest.Cluster).StopFrontEnd, "", ""},
+		{plan.StepMoveVMs, func(c *plantest.Cluster) { vm(plantest.VM{})(c); c.StopFrontEnd() }, "", "b still runs the VM one-0: the front-end is stopped"},
 		{
-			plan.StepGuests, func(c *plantest.Cluster) {
+			plan.StepMoveVMs, func(c *plantest.Cluster) {
 				vm(plantest.VM{})(c)
 				c.StopFrontEnd()
 				c.Has.Spec.Services[0].Probes = nil

@@ -48,9 +48,9 @@ func handle[In, Out any](c *Cluster, server *requests.Server, method string, res
 
 func (c *Cluster) handleOpenNebula(server *requests.Server) {
 	handle(c, server, opennebula.MethodDomains, c.domains)
-	handle(c, server, opennebula.MethodGuests, c.migrate)
+	handle(c, server, opennebula.MethodMoveVMs, c.migrate)
 	handle(c, server, opennebula.MethodPredictMigration, c.predict)
-	handle(c, server, opennebula.MethodSwitchGuests, c.switchGuests)
+	handle(c, server, opennebula.MethodSwitchVMs, c.switchVMs)
 	handle(c, server, opennebula.MethodReturnHost, func(core.NodeName) (struct{}, error) { return struct{}{}, nil })
 }
 
@@ -64,13 +64,13 @@ func (c *Cluster) domains(node core.NodeName) (opennebula.Domains, error) {
 	return domains, nil
 }
 
-func (c *Cluster) migrate(ask opennebula.Guests) (opennebula.GuestsMoved, error) {
-	var moved opennebula.GuestsMoved
+func (c *Cluster) migrate(ask opennebula.MoveRequest) (opennebula.VMsMoved, error) {
+	var moved opennebula.VMsMoved
 	for id, vm := range c.VMs {
 		switch {
-		case !vm.isListedOn(ask.Node) || slices.Contains(ask.Excepted(), id):
+		case !vm.isListedOn(ask.Node) || slices.Contains(ask.Except, id):
 		case vm.Unmovable != "" || vm.Stuck != "" || vm.Slow:
-			left := opennebula.GuestLeft{Service: "one", VM: id, Name: fmt.Sprint("vm", id), State: "RUNNING", Reason: vm.Stuck}
+			left := opennebula.VMLeft{Service: "one", VM: id, Name: fmt.Sprint("vm", id), State: "RUNNING", Reason: vm.Stuck}
 			if vm.State != "" {
 				left.State = vm.State
 			}
@@ -101,8 +101,8 @@ func (c *Cluster) predict(node core.NodeName) (opennebula.Migration, error) {
 	return migration, nil
 }
 
-// switchGuests returns a VM as open in the round that changes it, as OpenNebula does.
-func (c *Cluster) switchGuests(ask opennebula.SwitchGuests) ([]int, error) {
+// switchVMs returns a VM as open in the round that changes it, as OpenNebula does.
+func (c *Cluster) switchVMs(ask opennebula.SwitchVMs) ([]int, error) {
 	if ask.Basis.Version == 0 || ask.Basis.IsOutdated(&c.Has) {
 		return nil, errors.New("the plan has changed")
 	}

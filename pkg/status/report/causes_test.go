@@ -55,7 +55,7 @@ func TestPlannedWorkExplainsOnlyTheNodesThatItNames(t *testing.T) {
 func TestLostHostAndItsVMsShareOneCard(t *testing.T) {
 	for needsConfirmation, want := range map[bool]string{false: "guests/b", true: "lost/b"} {
 		vms := status.Finding{
-			Kind: status.KindGuests, Subject: status.AboutHost("b"), Title: status.Complete("1 VM is down: db"), Steps: []string{"power b on"},
+			Kind: status.KindVMs, Subject: status.AboutHost("b"), Title: status.Complete("1 VM is down: db"), Steps: []string{"power b on"},
 			FollowsLoss: true, NeedsConfirmation: needsConfirmation,
 		}
 		s := status.NewStatus(withoutB(), withFindings(status.RankServiceDown, vms))

@@ -126,7 +126,7 @@ func NewHistory(events []core.Event, service core.ServiceName, limit int) Histor
 
 // markUnmeasured marks the time of a recovery as a lower bound if the loss happened during a blackout.
 func (e *Event) markUnmeasured(outages outage.History) {
-	isRecovery := e.Stored.Kind == core.EventFailover || e.Stored.Kind == core.EventGuests
+	isRecovery := e.Stored.Kind == core.EventFailover || e.Stored.Kind == core.EventVMs
 	if !isRecovery || e.Phases == nil {
 		return
 	}
@@ -294,7 +294,7 @@ func printPhases(p *terminal.Printer, e Event, software string) {
 	for _, phase := range history.Phases(e.Stored) {
 		p.Line("  %-8s %6.2f s  %s", phase.Name, status.Seconds(phase.Took), terminal.Dim.Paint(phase.About))
 	}
-	if own := e.Phases.Probe; own > 0 && e.Kind != string(core.EventGuests) {
+	if own := e.Phases.Probe; own > 0 && e.Kind != string(core.EventVMs) {
 		p.Wrap("", "", fmt.Sprintf("keepone needed %.2f s until the container ran, and %s %.2f s to start in it.", e.Phases.Total-own, software, own), 0)
 	}
 }
@@ -334,7 +334,7 @@ func relatedTime(e core.Event) time.Duration {
 	switch e.Kind {
 	case core.EventOutage: // it follows the start that ended it
 		return e.Phases.Total() + time.Minute
-	case core.EventFailover, core.EventSwitchover, core.EventGuests:
+	case core.EventFailover, core.EventSwitchover, core.EventVMs:
 		return e.Phases.Total() + 2*time.Second
 	}
 	return time.Minute
@@ -346,7 +346,7 @@ func endsEarlierStart(before, e core.Event) bool {
 	switch {
 	case !isSameService || before.Phases == nil || e.Phases == nil:
 		return false
-	case e.Kind == core.EventGuests || before.Kind == core.EventGuests: // their phases overlap with the service's
+	case e.Kind == core.EventVMs || before.Kind == core.EventVMs: // their phases overlap with the service's
 		return false
 	case e.Kind == core.EventOutage: // the start that ended the outage belongs to it
 		return before.Epoch != e.Epoch

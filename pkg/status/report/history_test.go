@@ -11,7 +11,7 @@ import (
 
 func TestRecoveryAfterABlackoutIsMarkedAsALowerBound(t *testing.T) {
 	failover := core.Event{Kind: core.EventFailover, Service: "front", From: "a", To: "b", Phases: &core.Phases{Fence: 4 * time.Second}}
-	restart := core.Event{Kind: core.EventGuests, Service: "front", Node: "a", Phases: &core.Phases{Start: 9 * time.Second}}
+	restart := core.Event{Kind: core.EventVMs, Service: "front", Node: "a", Phases: &core.Phases{Start: 9 * time.Second}}
 	blackout := core.Event{Kind: core.EventBlackout, Phases: &core.Phases{Detect: 24 * time.Second}}
 	events := []core.Event{
 		statustest.Event(1, 100, failover),

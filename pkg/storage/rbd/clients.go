@@ -27,8 +27,8 @@ const (
 	pingTimeout = 3 * time.Second
 )
 
-// guestImage is the disk of a virtual machine.
-type guestImage struct {
+// vmImage is the disk of a virtual machine.
+type vmImage struct {
 	ceph.ImageClients
 	pool, name string
 	ioctx      *rados.IOContext
@@ -56,13 +56,13 @@ func inParallel[T any](items []T, do func(T) error) error {
 // ImageClients returns the clients of images, which are given as POOL/IMAGE. With ping it also finds out which watchers
 // respond, for as many images as fit into one timeout.
 func (c *Conn) ImageClients(names []string, ping bool) (map[string]ceph.ImageClients, error) {
-	images, err := c.readGuestImages(names)
+	images, err := c.readVMImages(names)
 	if err != nil {
 		return nil, err
 	}
 	if ping {
-		watched := slices.DeleteFunc(slices.Clone(images), func(i *guestImage) bool { return len(i.watchers) == 0 })
-		if err := inParallel(watched[:min(len(watched), requestsAtOnce)], (*guestImage).ping); err != nil {
+		watched := slices.DeleteFunc(slices.Clone(images), func(i *vmImage) bool { return len(i.watchers) == 0 })
+		if err := inParallel(watched[:min(len(watched), requestsAtOnce)], (*vmImage).ping); err != nil {
 			return nil, err
 		}
 	}
@@ -73,20 +73,20 @@ func (c *Conn) ImageClients(names []string, ping bool) (map[string]ceph.ImageCli
 	return all, nil
 }
 
-func (c *Conn) readGuestImages(names []string) ([]*guestImage, error) {
-	var images []*guestImage
+func (c *Conn) readVMImages(names []string) ([]*vmImage, error) {
+	var images []*vmImage
 	for _, full := range names {
 		pool, name, _ := strings.Cut(full, "/")
 		ioctx, err := c.ioctx(pool, "")
 		if err != nil && !fault.HasCode(err, fault.CodeImageMissing) {
 			return nil, err
 		}
-		images = append(images, &guestImage{pool: pool, name: name, ioctx: ioctx})
+		images = append(images, &vmImage{pool: pool, name: name, ioctx: ioctx})
 	}
-	return images, inParallel(images, c.readGuestImage)
+	return images, inParallel(images, c.readVMImage)
 }
 
-func (c *Conn) readGuestImage(i *guestImage) error {
+func (c *Conn) readVMImage(i *vmImage) error {
 	if i.ioctx == nil {
 		i.Missing = true
 		return nil
@@ -115,7 +115,7 @@ func (c *Conn) readGuestImage(i *guestImage) error {
 	return classify(i.readClients(img), "list the clients of "+i.name)
 }
 
-func (i *guestImage) readClients(img *rbd.Image) error {
+func (i *vmImage) readClients(img *rbd.Image) error {
 	id, err := img.GetId()
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func (i *guestImage) readClients(img *rbd.Image) error {
 
 // ping sends the image's watchers an empty notification. librbd and the kernel take it for a change of the header, which
 // they acknowledge and read again.
-func (i *guestImage) ping() error {
+func (i *vmImage) ping() error {
 	acks, silent, err := i.ioctx.NotifyWithTimeout(i.header, nil, pingTimeout)
 	// Without the list of silent watchers, it is the OSD that has not responded.
 	watchersTimedOut := errno(err) == unix.ETIMEDOUT && len(silent) > 0

@@ -39,7 +39,7 @@ func (c *Conn) BlockHost(ctx context.Context, block ceph.HostBlock) error {
 		return err
 	}
 	// After the barrier no client of the host can take a lock, so these owners are the last ones that could write.
-	images, err := c.readGuestImages(block.Images)
+	images, err := c.readVMImages(block.Images)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (c *Conn) blocklistTogether(ctx context.Context, entries []string) error {
 }
 
 // awaitOSDs returns once the pools of the images have this client's OSD map.
-func (c *Conn) awaitOSDs(images []*guestImage) error {
+func (c *Conn) awaitOSDs(images []*vmImage) error {
 	pools := map[string]bool{}
 	for _, image := range images {
 		if !image.Missing {

@@ -44,7 +44,7 @@ func clientAt(t *testing.T, host netip.Addr) *Conn {
 	return c
 }
 
-func openAsGuest(t *testing.T, c *Conn, volume core.VolumeSpec) *rbd.Image {
+func openAsVM(t *testing.T, c *Conn, volume core.VolumeSpec) *rbd.Image {
 	t.Helper()
 	img, err := c.open(volume, false)
 	if err != nil {
@@ -54,7 +54,7 @@ func openAsGuest(t *testing.T, c *Conn, volume core.VolumeSpec) *rbd.Image {
 	return img
 }
 
-func writeAsGuest(img *rbd.Image) error {
+func writeAsVM(img *rbd.Image) error {
 	_, err := img.WriteAt([]byte("data"), 0)
 	return errors.Join(err, img.Flush())
 }
@@ -63,9 +63,9 @@ func TestBlockedHostCannotWrite(t *testing.T) {
 	host := []netip.Addr{netip.MustParseAddr("127.0.7.1")}
 	written, unwritten := freshImage(t), freshImage(t)
 	images := []string{written.Name(), unwritten.Name(), cephtest.Pool + "/missing", "missing/image"}
-	owner, idle := openAsGuest(t, clientAt(t, host[0]), written), openAsGuest(t, clientAt(t, host[0]), unwritten)
+	owner, idle := openAsVM(t, clientAt(t, host[0]), written), openAsVM(t, clientAt(t, host[0]), unwritten)
 	fencer := control(t, "mender")
-	if err := writeAsGuest(owner); err != nil {
+	if err := writeAsVM(owner); err != nil {
 		t.Fatal(err)
 	}
 
@@ -83,7 +83,7 @@ func TestBlockedHostCannotWrite(t *testing.T) {
 	if err := fencer.BlockHost(t.Context(), ceph.HostBlock{Addresses: host, Images: images}); err != nil {
 		t.Fatal(err)
 	}
-	if writeAsGuest(idle) == nil {
+	if writeAsVM(idle) == nil {
 		t.Error("a client without a lock has written")
 	}
 	late := clientAt(t, host[0])
@@ -98,7 +98,7 @@ func TestBlockedHostCannotWrite(t *testing.T) {
 	if err := clientAt(t, host[0]).CheckReadable(cephtest.Pool); err != nil {
 		t.Errorf("after the release: %v", err)
 	}
-	if writeAsGuest(owner) == nil {
+	if writeAsVM(owner) == nil {
 		t.Error("the old lock owner has written after the release")
 	}
 }

@@ -67,7 +67,7 @@ func (v View) Cards() []card {
 			if _, isOfStatus := v.Status.Card(c.ID); !isOfStatus { // there is nothing to mute
 				out.Offers = nil
 			}
-		case status.KindGuests:
+		case status.KindVMs:
 			out.VMs = Query{Show: showDown}.Link()
 		}
 		switch {

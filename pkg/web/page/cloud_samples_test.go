@@ -98,7 +98,7 @@ func lostHost(t testing.TB) scene {
 	c.State.History = append(c.State.History,
 		happened(601, 3*time.Minute, core.Event{Kind: core.EventNode, Node: "n2", Reason: "online → suspect: silent for 1s on every link"}),
 		happened(602, 179*time.Second, core.Event{Kind: core.EventFence, Node: "n2", Fence: 40, Proof: core.ProofBMCOff, Reason: "bmc-off: off twice, 100ms apart"}),
-		happened(603, 177*time.Second, core.Event{Kind: core.EventGuests, Service: "one", Node: "n2", Proof: core.ProofBMCOff, Reason: loss.Reason("n2")}),
+		happened(603, 177*time.Second, core.Event{Kind: core.EventVMs, Service: "one", Node: "n2", Proof: core.ProofBMCOff, Reason: loss.Reason("n2")}),
 	)
 	return c
 }

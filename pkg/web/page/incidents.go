@@ -133,7 +133,7 @@ func (v View) phasesOf(d notify.Downtime) []history.Phase {
 	}
 	phases := history.Phases(found.Stored)
 	for i := range phases {
-		if phases[i].Name == "probe" && found.Stored.Kind == core.EventGuests { // the VMs wait for it
+		if phases[i].Name == "probe" && found.Stored.Kind == core.EventVMs { // the VMs wait for it
 			phases[i].Name = "Front-end"
 		}
 		phases[i].Name = cmp.Or(phaseNames[phases[i].Name], phases[i].Name)

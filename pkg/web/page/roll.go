@@ -38,14 +38,14 @@ type rollStep struct {
 var rollSteps = []rollStep{
 	{plan.StepCheck, "Check"},
 	{plan.StepFlag, "Set noout"},
-	{plan.StepGuests, "Migrate VMs"},
+	{plan.StepMoveVMs, "Migrate VMs"},
 	{plan.StepDrain, "Drain"},
-	{plan.StepStopGuests, "Shut down VMs"},
+	{plan.StepStopVMs, "Shut down VMs"},
 	{plan.StepCommand, "Command"},
 	{plan.StepReboot, "Reboot"},
 	{plan.StepWait, "Recover"},
 	{plan.StepUndrain, "Undrain"},
-	{plan.StepStartGuests, "Start VMs"},
+	{plan.StepStartVMs, "Start VMs"},
 }
 
 // RollTable returns the nodes and steps of the current roll, or nil if there is none.
@@ -62,7 +62,7 @@ func (v View) RollTable() *rollTable {
 		t.What = "reboots each node"
 	}
 	steps := slices.DeleteFunc(slices.Clone(rollSteps), func(s rollStep) bool {
-		if s.step == plan.StepStopGuests || s.step == plan.StepStartGuests {
+		if s.step == plan.StepStopVMs || s.step == plan.StepStartVMs {
 			return r.Unmovable != plan.UnmovableStop
 		}
 		return s.step == plan.StepCommand && r.Command == ""

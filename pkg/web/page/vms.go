@@ -264,7 +264,7 @@ const protectionCardID = opennebula.KindUnprotected
 // explainsProtection reports whether a card is about something that reduces the protection of VMs while it lasts.
 func explainsProtection(c status.Card) bool {
 	kind, _, _ := strings.Cut(c.ID, "/")
-	return slices.Contains([]string{status.KindLost, status.KindGuests, status.KindDrained, status.KindPower, status.KindQuorum, plan.KindRoll}, kind)
+	return slices.Contains([]string{status.KindLost, status.KindVMs, status.KindDrained, status.KindPower, status.KindQuorum, plan.KindRoll}, kind)
 }
 
 // firstNames returns a list such as "db, mail, web and 4 more".

@@ -29,7 +29,7 @@ const (
 )
 
 // guests limits the rate of failed logins. A token has 130 random bits, so the limits only save work.
-type guests struct {
+type failedLogins struct {
 	mu     sync.Mutex
 	began  time.Time
 	all    int
@@ -44,7 +44,7 @@ type known struct {
 }
 
 const (
-	guestPeriod   = time.Minute
+	vmPeriod      = time.Minute
 	maxFailed     = 300 // in one period
 	maxFailedFrom = 10  // per address
 	maxKnown      = 1000
@@ -54,10 +54,10 @@ const (
 )
 
 // wait returns how long an address has to wait until its next login, or 0 if it may log in now.
-func (g *guests) wait(from netip.Prefix, token string, now time.Time) time.Duration {
+func (g *failedLogins) wait(from netip.Prefix, token string, now time.Time) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if since := now.Sub(g.began); since >= guestPeriod || since < 0 {
+	if since := now.Sub(g.began); since >= vmPeriod || since < 0 {
 		g.began, g.all = now, 0
 		g.failed = map[netip.Prefix]int{}
 	}
@@ -66,11 +66,11 @@ func (g *guests) wait(from netip.Prefix, token string, now time.Time) time.Durat
 	if isKnown || hasAttemptsLeft {
 		return 0
 	}
-	return g.began.Add(guestPeriod).Sub(now)
+	return g.began.Add(vmPeriod).Sub(now)
 }
 
 // recent returns the owner of a token that keeponed has just checked.
-func (g *guests) recent(token string, now time.Time) (web.User, bool) {
+func (g *failedLogins) recent(token string, now time.Time) (web.User, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	k, has := g.known[sha256.Sum256([]byte(token))]
@@ -78,7 +78,7 @@ func (g *guests) recent(token string, now time.Time) (web.User, bool) {
 	return k.user, has && age >= 0 && age < checkedFor
 }
 
-func (g *guests) refused(from netip.Prefix, token string) {
+func (g *failedLogins) refused(from netip.Prefix, token string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.known, sha256.Sum256([]byte(token)))
@@ -87,7 +87,7 @@ func (g *guests) refused(from netip.Prefix, token string) {
 }
 
 // checkAgain makes the next request of each visitor wait for keeponed's check.
-func (g *guests) checkAgain() {
+func (g *failedLogins) checkAgain() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for hash, k := range g.known {
@@ -95,7 +95,7 @@ func (g *guests) checkAgain() {
 	}
 }
 
-func (g *guests) accepted(token string, user web.User, now time.Time) {
+func (g *failedLogins) accepted(token string, user web.User, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.known == nil || len(g.known) >= maxKnown {
@@ -128,14 +128,14 @@ func (e notLoggedInError) Error() string { return string(e) }
 
 // check returns the owner of a token.
 func (s *Server) check(ctx context.Context, from netip.Prefix, token string) (web.User, error) {
-	if wait := s.guests.wait(from, token, time.Now()); wait > 0 {
+	if wait := s.failedLogins.wait(from, token, time.Now()); wait > 0 {
 		return web.User{}, notLoggedInError(fmt.Sprintf("Too many failed logins. Try again in %.0f s.", wait.Seconds()+1))
 	}
-	if user, fresh := s.guests.recent(token, time.Now()); fresh {
+	if user, fresh := s.failedLogins.recent(token, time.Now()); fresh {
 		return user, nil
 	}
 	if len(token) > maxToken {
-		s.guests.refused(from, token)
+		s.failedLogins.refused(from, token)
 		return web.User{}, notLoggedInError("This is not a token.")
 	}
 	ctx, cancel := context.WithTimeout(ctx, userTimeout)
@@ -143,11 +143,11 @@ func (s *Server) check(ctx context.Context, from netip.Prefix, token string) (we
 	var user web.User
 	err := s.daemon.Call(ctx, token, web.MethodUser, struct{}{}, nil, &user)
 	if rpc.IsRefused(err) {
-		s.guests.refused(from, token)
+		s.failedLogins.refused(from, token)
 		return web.User{}, notLoggedInError(sentence(err.Error()))
 	}
 	if err == nil {
-		s.guests.accepted(token, user, time.Now())
+		s.failedLogins.accepted(token, user, time.Now())
 	}
 	return user, err
 }
@@ -215,7 +215,7 @@ func (s *Server) beginSession(w http.ResponseWriter, r *http.Request, secret str
 	if err != nil {
 		return visitor{}, err
 	}
-	s.guests.accepted(made.Session, made.User, time.Now())
+	s.failedLogins.accepted(made.Session, made.User, time.Now())
 	setCookie(w, made.Session, web.SessionLife)
 	return visitor{made.User, made.Session}, nil
 }
@@ -240,17 +240,17 @@ func (s *Server) endSession(r *http.Request) error {
 	if err != nil || len(cookie.Value) > maxToken {
 		return nil //nolint:nilerr // there is no session
 	}
-	if s.guests.wait(addressOf(r), cookie.Value, time.Now()) > 0 {
+	if s.failedLogins.wait(addressOf(r), cookie.Value, time.Now()) > 0 {
 		return errors.New("too many failed logins")
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), userTimeout) // the visitor may close the page
 	defer cancel()
 	err = s.daemon.Call(ctx, cookie.Value, web.MethodLogOut, struct{}{}, nil, &struct{}{})
 	if rpc.IsRefused(err) { // it has ended already
-		s.guests.refused(addressOf(r), cookie.Value)
+		s.failedLogins.refused(addressOf(r), cookie.Value)
 		return nil
 	}
-	s.guests.checkAgain()
+	s.failedLogins.checkAgain()
 	s.streams.send(cookie.Value, reload)
 	return err
 }

@@ -54,17 +54,17 @@ type Options struct {
 
 // Server serves the web page.
 type Server struct {
-	node    core.NodeName
-	daemon  Daemon
-	log     *slog.Logger
-	http    *http.Server
-	ctx     context.Context //nolint:containedctx // cancelled when the server stops: open pages and actions need it
-	stop    context.CancelFunc
-	slots   slots
-	guests  guests
-	watcher *watcher
-	streams streams
-	actions actions
+	node         core.NodeName
+	daemon       Daemon
+	log          *slog.Logger
+	http         *http.Server
+	ctx          context.Context //nolint:containedctx // cancelled when the server stops: open pages and actions need it
+	stop         context.CancelFunc
+	slots        slots
+	failedLogins failedLogins
+	watcher      *watcher
+	streams      streams
+	actions      actions
 }
 
 // New returns a Server that does not serve yet.

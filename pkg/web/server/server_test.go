@@ -282,8 +282,8 @@ func TestGuessing(t *testing.T) {
 	s.logIn("127.0.0.2", "ann")
 }
 
-func TestGuestsInTotal(t *testing.T) {
-	var g guests
+func TestVMsInTotal(t *testing.T) {
+	var g failedLogins
 	now := time.Now()
 	for i := range maxFailed {
 		from := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}), 32)
@@ -293,10 +293,10 @@ func TestGuestsInTotal(t *testing.T) {
 		g.refused(from, "x")
 	}
 	other := netip.MustParsePrefix("10.9.9.9/32")
-	if wait := g.wait(other, "x", now.Add(time.Second)); wait != guestPeriod-time.Second {
+	if wait := g.wait(other, "x", now.Add(time.Second)); wait != vmPeriod-time.Second {
 		t.Errorf("wait %s", wait)
 	}
-	if wait := g.wait(other, "x", now.Add(guestPeriod)); wait != 0 {
+	if wait := g.wait(other, "x", now.Add(vmPeriod)); wait != 0 {
 		t.Errorf("after the period: wait %s", wait)
 	}
 }

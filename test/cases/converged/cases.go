@@ -17,10 +17,10 @@ func Cases() []lab.Case {
 		harness.Setup{Spread: true, Timing: lab.CephDefaults}.Case("converged/nodes-lost", nodesLost),
 		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.LimitsByDefault}.Case("converged/no-right", noRight),
 		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.LimitsByDefault}.Case("converged/settings-return", settingsReturn),
-		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.LimitsByDefault}.Case("converged/hang", hangWithoutGuests),
+		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.LimitsByDefault}.Case("converged/hang", hangWithoutVMs),
 		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.WithDefaults}.Case("converged/all-osds-down", allOSDsDown),
 		harness.Setup{Spread: true, Timing: lab.CephDefaults, Edit: harness.LimitsByDefault, Takes: time.Minute}.Case("converged/hang-with-guests", func(ctx context.Context, c *harness.Cluster) error {
-			_, err := cloud.HangWithGuests(ctx, c)
+			_, err := cloud.HangWithVMs(ctx, c)
 			return err
 		}),
 	}

@@ -83,8 +83,8 @@ func awaitOverrides(ctx context.Context, n *lab.Node, want map[string]string) er
 	})
 }
 
-// hangWithoutGuests freezes the holder with its monitor and OSD. It is cut off from the volume, and stays on.
-func hangWithoutGuests(ctx context.Context, c *harness.Cluster) error {
+// hangWithoutVMs freezes the holder with its monitor and OSD. It is cut off from the volume, and stays on.
+func hangWithoutVMs(ctx context.Context, c *harness.Cluster) error {
 	if err := c.AwaitSettled(ctx); err != nil {
 		return err
 	}

@@ -15,8 +15,8 @@ import (
 // beyondCrashRestart is longer than keepone needs to restart a VM that has crashed.
 const beyondCrashRestart = 12 * time.Second
 
-// guestsCrash ends four VMs in four ways, of which one is a crash. That VM then crashes until it reaches its limit.
-func guestsCrash(ctx context.Context, s *cloud.Estate) error {
+// vmsCrash ends four VMs in four ways, of which one is a crash. That VM then crashes until it reaches its limit.
+func vmsCrash(ctx context.Context, s *cloud.Estate) error {
 	n := s.Node(1)
 	ids, err := s.Create(ctx, n, "NAME = killed", "NAME = halted", "NAME = destroyed", "NAME = off")
 	if err != nil {
@@ -27,7 +27,7 @@ func guestsCrash(ctx context.Context, s *cloud.Estate) error {
 	startedTimes := func(count int) error { return s.ExpectStarts(killed, slices.Repeat([]string{n.Name}, count)...) }
 	return harness.InTurn(
 		func() error {
-			_, err := lab.GuestRun(ctx, halted, "(sleep 1; reboot -f) >/dev/null 2>&1 </dev/null &")
+			_, err := lab.VMRun(ctx, halted, "(sleep 1; reboot -f) >/dev/null 2>&1 </dev/null &")
 			return err
 		}, // libvirt ends it
 		func() error { _, err := n.Exec(ctx, "virsh", "destroy", fmt.Sprint("one-", destroyed)); return err },
@@ -51,7 +51,7 @@ func guestsCrash(ctx context.Context, s *cloud.Estate) error {
 	)
 }
 
-func guestCrashesOnStandaloneHost(ctx context.Context, s *cloud.Estate) error {
+func vmCrashesOnStandaloneHost(ctx context.Context, s *cloud.Estate) error {
 	n := s.Lab.Nodes()[len(s.Nodes())]
 	ids, err := s.Create(ctx, n, "NAME = killed", "NAME = destroyed")
 	if err := errors.Join(err, s.AddGuard(ctx, n)); err != nil {

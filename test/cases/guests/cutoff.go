@@ -32,7 +32,7 @@ func loseBMC(s *cloud.Estate, n *lab.Node) {
 
 // deployOnly has OpenNebula start another real guest on a node, and does not wait for it.
 func deployOnly(ctx context.Context, s *cloud.Estate, n *lab.Node) error {
-	if err := s.AddGuestDisk(ctx, len(s.All)); err != nil {
+	if err := s.AddVMDisk(ctx, len(s.All)); err != nil {
 		return err
 	}
 	id, err := s.Deploy(ctx, strconv.Itoa(n.Index-1), "")

@@ -196,13 +196,13 @@ func (d disaster) followReconcile() error {
 	const poweroff = 8
 	out, _ := d.Keepone(d.ctx, d.Node(1), "opennebula", "reconcile", harness.Service) // with a finding the exit code is 1
 	isAdvised := strings.Contains(strings.Join(strings.Fields(out), " "), "onevm resume")
-	guests, problems := d.Guests(d.ctx)
-	for _, g := range guests {
+	vms, problems := d.VMs(d.ctx)
+	for _, g := range vms {
 		if isAdvised && g.State == poweroff {
 			_, err := d.Oned(d.ctx, "one.vm.action", "resume", g.ID)
 			problems = errors.Join(problems, err)
 		}
-		if starts, _ := d.GuestStarts(g.ID); len(starts) < 2 {
+		if starts, _ := d.VMStarts(g.ID); len(starts) < 2 {
 			problems = errors.Join(problems, fmt.Errorf("%+v has not started again", g))
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func hostOfGuestsDies(ctx context.Context, s *cloud.Estate) error {
+func hostOfVMsDies(ctx context.Context, s *cloud.Estate) error {
 	n, ids, err := s.Victim(ctx, "")
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func expectHost(ctx context.Context, s *cloud.Estate, n *lab.Node, state int) er
 // untouched checks that a node was not powered off, and that its virtual machines were started once.
 func untouched(s *cloud.Estate, n *lab.Node, ids []int) error {
 	for _, id := range ids {
-		if starts, err := s.GuestStarts(id); err != nil || len(starts) != 1 {
+		if starts, err := s.VMStarts(id); err != nil || len(starts) != 1 {
 			return errors.Join(err, fmt.Errorf("virtual machine %d was started on %v", id, starts))
 		}
 	}
@@ -86,7 +86,7 @@ func withShortWait(c *harness.Cluster) {
 // beyondGuestsAfter is longer than the wait of withShortWait, and than a fence takes after that.
 const beyondGuestsAfter = 24 * time.Second
 
-func hostOfGuestsHangs(ctx context.Context, s *cloud.Estate) error {
+func hostOfVMsHangs(ctx context.Context, s *cloud.Estate) error {
 	nodes, err := s.Bystanders(ctx)
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func partition(ctx context.Context, s *cloud.Estate, n *lab.Node) error {
 	return nil
 }
 
-func holderOfGuestsDies(ctx context.Context, s *cloud.Estate) error {
+func holderOfVMsDies(ctx context.Context, s *cloud.Estate) error {
 	n, _, err := s.Holder(ctx, s.AnyUp())
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ func holderOfGuestsDies(ctx context.Context, s *cloud.Estate) error {
 // awaitMoving waits until OpenNebula has given one of the virtual machines another host.
 func awaitMoving(ctx context.Context, s *cloud.Estate, n *lab.Node, ids []int) error {
 	return harness.Await(ctx, cloud.RestartLimit, "the first move", func() error {
-		left, err := s.GuestsOn(ctx, n)
+		left, err := s.VMsOn(ctx, n)
 		if len(left) == len(ids) {
 			return errors.New("all are still there")
 		}
@@ -217,7 +217,7 @@ func twoHostsDie(ctx context.Context, s *cloud.Estate) error {
 	return harness.InTurn(
 		func() error { return errors.Join(nodes[0].PowerCut(ctx), nodes[1].PowerCut(ctx)) },
 		func() error {
-			return errors.Join(s.AwaitGuests(ctx, s.All, nodes[0]), s.AwaitRestart(ctx, s.All, nodes[1]))
+			return errors.Join(s.AwaitVMs(ctx, s.All, nodes[0]), s.AwaitRestart(ctx, s.All, nodes[1]))
 		},
 		func() error {
 			return errors.Join(s.StartedOnce(s.All[:1], nodes[0]), s.StartedOnce(s.All[1:], nodes[1]))

@@ -18,8 +18,8 @@ func withFourStartsPerHost(c *harness.Cluster) {
 	c.Document += "\n[service.opennebula]\nstarts_per_host = 4\n"
 }
 
-// hundredGuests checks the order and the number of starts too. The last ten virtual machines have a priority.
-func hundredGuests(ctx context.Context, s *cloud.Estate) error {
+// hundredVMs checks the order and the number of starts too. The last ten virtual machines have a priority.
+func hundredVMs(ctx context.Context, s *cloud.Estate) error {
 	templates := slices.Concat(slices.Repeat([]string{""}, 90), slices.Repeat([]string{"KEEPONE_PRIORITY = 5"}, 10))
 	n, ids, err := s.Victim(ctx, templates...)
 	if err != nil {
@@ -43,11 +43,11 @@ func inOrderAndFew(log string, preferred []int) error {
 	for _, match := range stateChange.FindAllStringSubmatch(log, -1) {
 		id, _ := strconv.Atoi(match[1]) // both have only digits
 		switch state, _ := strconv.Atoi(match[2]); state {
-		case cloud.GuestMoves:
+		case cloud.VMMoves:
 			if starting[id], moved = true, moved+1; moved <= atOnce && !slices.Contains(preferred, id) {
 				return fmt.Errorf("virtual machine %d has no priority, and was number %d to start", id, moved)
 			}
-		case cloud.GuestRunning:
+		case cloud.VMRunning:
 			delete(starting, id)
 		}
 		if len(starting) > atOnce {
@@ -60,8 +60,8 @@ func inOrderAndFew(log string, preferred []int) error {
 	return nil
 }
 
-// placementOfGuests has a virtual machine for each rule of the choice of hosts. Each other node has room for two.
-func placementOfGuests(ctx context.Context, s *cloud.Estate) error {
+// placementOfVMs has a virtual machine for each rule of the choice of hosts. Each other node has room for two.
+func placementOfVMs(ctx context.Context, s *cloud.Estate) error {
 	nodes, err := s.Bystanders(ctx)
 	if err != nil {
 		return err
@@ -106,14 +106,14 @@ func placementOfGuests(ctx context.Context, s *cloud.Estate) error {
 // The LCM states by what the loss of their host must lead to.
 var (
 	// OpenNebula's own start, and what is done beside a running virtual machine.
-	statesThatRestart = []int{cloud.GuestOff, cloud.GuestBoot, cloud.GuestRunning, 5, 6, cloud.GuestUnknown, 17, 20, 24, 25, 26, 35, 36, 37, 57, 59, 61, 62, 66, 69}
+	statesThatRestart = []int{cloud.VMOff, cloud.VMBoot, cloud.VMRunning, 5, 6, cloud.VMUnknown, 17, 20, 24, 25, 26, 35, 36, 37, 57, 59, 61, 62, 66, 69}
 	// A user wants it to end, it is off, or only an operator can tell where its files are.
 	statesThatStay = []int{8, 9, 10, 11, 12, 15, 18, 23, 27, 29, 30, 31, 33, 34, 38, 40, 43, 44, 51, 52, 53, 63, 65, 70, 71}
 )
 
-// guestsInEachState loses the front-end's node, so that no driver works on its virtual machines any more. Two more
+// vmsInEachState loses the front-end's node, so that no driver works on its virtual machines any more. Two more
 // are being migrated live, one to that node and one from it.
-func guestsInEachState(ctx context.Context, s *cloud.Estate) error {
+func vmsInEachState(ctx context.Context, s *cloud.Estate) error {
 	const migrates, none = 4, -1
 	n, _, err := s.Holder(ctx, s.AnyUp())
 	if err != nil {

@@ -28,7 +28,7 @@ const nestedBootLimit = 10 * time.Minute
 func nfsCase() lab.Case {
 	return lab.Case{
 		Name: "vm/guests-nfs", Nodes: 4, Machines: true, Limit: 45 * time.Minute, Takes: 15 * time.Minute,
-		Prepare: func(ctx context.Context, _ *lab.Host, work string) error { return lab.PrepareGuests(ctx, work) },
+		Prepare: func(ctx context.Context, _ *lab.Host, work string) error { return lab.PrepareVMs(ctx, work) },
 		Run: func(ctx context.Context, t *lab.T) error {
 			c := &harness.Cluster{Lab: t.Lab, Hosts: 1}
 			s := &nfsCloud{Cloud: cloud.Cloud{Cluster: c}, server: t.Node(4)}
@@ -45,10 +45,10 @@ func nfsCase() lab.Case {
 func (s *nfsCloud) form(ctx context.Context) error {
 	return harness.InTurn(
 		func() error { return machines.FormWith(ctx, s.Cluster) },
-		func() error { return errors.Join(s.AddGuestPool(ctx), s.AddGuestDisk(ctx, 0)) },
+		func() error { return errors.Join(s.AddVMPool(ctx), s.AddVMDisk(ctx, 0)) },
 		func() error {
 			const monCaps = `profile rbd, allow command "osd down", allow command "osd blocklist" with blocklistop=rm`
-			return s.SetCaps(ctx, lab.CephUser, "mon", monCaps, "osd", "profile rbd pool=rbd, profile rbd-read-only pool="+lab.GuestPool)
+			return s.SetCaps(ctx, lab.CephUser, "mon", monCaps, "osd", "profile rbd pool=rbd, profile rbd-read-only pool="+lab.VMPool)
 		},
 		func() error { return s.export(ctx) },
 		func() error {
@@ -76,7 +76,7 @@ func (s *nfsCloud) form(ctx context.Context) error {
 
 // export shares the files that the lab's real guests need.
 func (s *nfsCloud) export(ctx context.Context) error {
-	if err := s.UseRealGuests(ctx); err != nil {
+	if err := s.UseRealVMs(ctx); err != nil {
 		return err
 	}
 	files := map[string]string{lab.FrontendProgram: filepath.Join(s.BinDir, lab.FrontendProgram)}
@@ -113,13 +113,13 @@ func (s *nfsCloud) startHypervisor(ctx context.Context, n *lab.Node) error {
 	})
 }
 
-// awaitGuest waits until a client reaches the guest on another node than the lost one, and returns what a script prints there.
-func (s *nfsCloud) awaitGuest(ctx context.Context, lost, script string) (out string, err error) {
+// awaitVM waits until a client reaches the guest on another node than the lost one, and returns what a script prints there.
+func (s *nfsCloud) awaitVM(ctx context.Context, lost, script string) (out string, err error) {
 	err = harness.Await(ctx, nestedBootLimit, "a response of the guest", func() error {
-		if node, err := lab.GuestRun(ctx, 0, "echo $node"); err != nil || node == lost {
+		if node, err := lab.VMRun(ctx, 0, "echo $node"); err != nil || node == lost {
 			return errors.Join(err, fmt.Errorf("it runs on %q", node))
 		}
-		out, err = lab.GuestRun(ctx, 0, script)
+		out, err = lab.VMRun(ctx, 0, script)
 		return err
 	})
 	return out, err
@@ -133,11 +133,11 @@ func (s *nfsCloud) loseHost(ctx context.Context) error {
 		return err
 	}
 	n := s.Others(holder)[0]
-	if _, err := s.Deploy(ctx, fmt.Sprint(n.Index-1), "LAB_NFS = yes\n"+cloud.PortableGuest); err != nil {
+	if _, err := s.Deploy(ctx, fmt.Sprint(n.Index-1), "LAB_NFS = yes\n"+cloud.PortableVM); err != nil {
 		return err
 	}
 	prints := func(lost, script, want string) error {
-		out, err := s.awaitGuest(ctx, lost, script)
+		out, err := s.awaitVM(ctx, lost, script)
 		return errors.Join(err, harness.Contains("the guest", out, []string{want}))
 	}
 	shows := func(command string, want string) error {

@@ -30,7 +30,7 @@ func oldCopyReturnsWithoutLibvirt(ctx context.Context, s *cloud.Estate) error {
 		func() error { return harness.Pass(ctx, cloud.DefaultGuestsAfter) },
 		func() error { return s.AwaitRestart(ctx, ids, n) },
 		func() error { return errors.Join(awaitCopies(ctx, s, n, 1), n.Heal(ctx), awaitCopies(ctx, s, n, 0)) },
-		func() error { return awaitAnnouncement(s.Named(s.GuestLives(ids[0])[1].Node), 20*time.Second) },
+		func() error { return awaitAnnouncement(s.Named(s.VMLives(ids[0])[1].Node), 20*time.Second) },
 		func() error { return awaitBlocked(ctx, s, n.Address(0), true) },
 		func() error { return errors.Join(signalLibvirt("CONT"), s.AwaitBack(ctx, n)) },
 		func() error { return s.KeepsWriting(ctx, ids[0]) },
@@ -39,8 +39,8 @@ func oldCopyReturnsWithoutLibvirt(ctx context.Context, s *cloud.Estate) error {
 
 // awaitAnnouncement waits for a RARP frame from the network card of a real guest on a node.
 func awaitAnnouncement(from *lab.Node, timeout time.Duration) error {
-	const guestFramesPort, etherRARP = 2636, 0x8035
-	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(lab.LabAddress), Port: guestFramesPort})
+	const vmFramesPort, etherRARP = 2636, 0x8035
+	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(lab.LabAddress), Port: vmFramesPort})
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// protectionOfGuests compares `keepone vm list` with what happens when the host of the VMs, which also runs the
+// protectionOfVMs compares `keepone vm list` with what happens when the host of the VMs, which also runs the
 // front-end, loses its power. Each other node has room for one VM.
-func protectionOfGuests(ctx context.Context, s *cloud.Estate) error {
+func protectionOfVMs(ctx context.Context, s *cloud.Estate) error {
 	others, err := s.Bystanders(ctx)
 	if err != nil {
 		return err

@@ -46,8 +46,8 @@ const (
 // beyondRenewal is longer than keepone needs to copy a file that has changed.
 const beyondRenewal = 15 * time.Second
 
-// filesMoveWithGuests loses the front-end together with a VM that has UEFI variables, and one whose kernel is on the host.
-func filesMoveWithGuests(ctx context.Context, s *cloud.Estate) error {
+// filesMoveWithVMs loses the front-end together with a VM that has UEFI variables, and one whose kernel is on the host.
+func filesMoveWithVMs(ctx context.Context, s *cloud.Estate) error {
 	n, _, err := s.Holder(ctx, s.AnyUp())
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func filesMoveWithGuests(ctx context.Context, s *cloud.Estate) error {
 		return err
 	}
 	prints := func(script, want string) error {
-		out, err := lab.GuestRun(ctx, ids[0], script)
+		out, err := lab.VMRun(ctx, ids[0], script)
 		return errors.Join(err, harness.Contains("the guest", out, []string{want}))
 	}
 	return harness.InTurn(
@@ -73,8 +73,8 @@ func filesMoveWithGuests(ctx context.Context, s *cloud.Estate) error {
 	)
 }
 
-// guestsStartInOrder has an application that waits until its database reports that it is ready.
-func guestsStartInOrder(ctx context.Context, s *cloud.Estate) error {
+// vmsStartInOrder has an application that waits until its database reports that it is ready.
+func vmsStartInOrder(ctx context.Context, s *cloud.Estate) error {
 	n, ids, err := s.Victim(ctx, "NAME = db\nKEEPONE_PRIORITY = 10\nKEEPONE_WAIT = ready\nREADY = YES", "NAME = app")
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func guestsStartInOrder(ctx context.Context, s *cloud.Estate) error {
 // movesWaitForOperations moves the front-end during a short deployment, and then during one that outlasts the wait.
 func movesWaitForOperations(ctx context.Context, s *cloud.Estate) error {
 	deploy := func(template string) error {
-		if err := s.AddGuestDisk(ctx, len(s.All)); err != nil {
+		if err := s.AddVMDisk(ctx, len(s.All)); err != nil {
 			return err
 		}
 		id, err := s.Deploy(ctx, "0", template)

@@ -91,7 +91,7 @@ func diskWasNeverWritten(ctx context.Context, s *cloud.Estate) error {
 	if err != nil {
 		return err
 	}
-	const image = lab.GuestPool + "/one-sys-0-0"
+	const image = lab.VMPool + "/one-sys-0-0"
 	ids := []int{0}
 	maintenance := func(args ...string) error {
 		_, err := s.Keepone(ctx, s.AnyUp(n), append([]string{"maintenance"}, args...)...)
@@ -99,18 +99,18 @@ func diskWasNeverWritten(ctx context.Context, s *cloud.Estate) error {
 	}
 	loseBMC(s, n)
 	return harness.InTurn(
-		func() error { return errors.Join(s.HoldGuestWrites(0, true), deployOnly(ctx, s, n)) },
-		func() error { return s.AwaitLife(ctx, 0, 0, "its boot", func(lab.GuestLife) bool { return true }) },
-		func() error { return errors.Join(s.AwaitGuests(ctx, ids, nil), s.AwaitInspected(ctx)) },
+		func() error { return errors.Join(s.HoldVMWrites(0, true), deployOnly(ctx, s, n)) },
+		func() error { return s.AwaitLife(ctx, 0, 0, "its boot", func(lab.VMLife) bool { return true }) },
+		func() error { return errors.Join(s.AwaitVMs(ctx, ids, nil), s.AwaitInspected(ctx)) },
 		func() error { return errors.Join(maintenance("on", "--for", "10m"), n.Stop(ctx, lab.Daemon)) },
 		func() error { return n.Isolate(ctx, lab.AllLinks, lab.BothWays) },
 		func() error { return awaitNoClient(ctx, s, image) },
 		func() error { return maintenance("off") },
-		func() error { return s.AwaitGuests(ctx, ids, n) },
+		func() error { return s.AwaitVMs(ctx, ids, n) },
 		func() error { return reconnectOnlyCeph(ctx, s, n) },
-		func() error { s.EndedLives[0] = 1; return s.HoldGuestWrites(0, false) },
+		func() error { s.EndedLives[0] = 1; return s.HoldVMWrites(0, false) },
 		func() error {
-			return s.AwaitLife(ctx, 0, 0, "a refused write", func(old lab.GuestLife) bool { return old.Failed > 0 })
+			return s.AwaitLife(ctx, 0, 0, "a refused write", func(old lab.VMLife) bool { return old.Failed > 0 })
 		},
 		func() error { return s.AwaitRestart(ctx, ids, n) },
 		func() error { return n.Start(ctx, lab.Daemon) }, // it learns of the cut from Ceph
@@ -204,7 +204,7 @@ func permissionIsMissing(ctx context.Context, s *cloud.Estate) error {
 		return err
 	}
 	const (
-		osdCaps = "profile rbd pool=rbd, profile rbd-read-only pool=" + lab.GuestPool
+		osdCaps = "profile rbd pool=rbd, profile rbd-read-only pool=" + lab.VMPool
 		cause   = "client.keepone is not permitted to remove entries from Ceph's blocklist"
 	)
 	return harness.InTurn(
@@ -284,7 +284,7 @@ func convergedHolderIsUnplugged(ctx context.Context, s *cloud.Estate) error {
 	ids, err := s.Create(ctx, n, "")
 	s.ExpectLoss(ids)
 	setMonCaps := func(caps string) error {
-		return s.SetCaps(ctx, lab.CephUser, "mon", caps, "osd", "profile rbd pool=rbd, profile rbd-read-only pool="+lab.GuestPool)
+		return s.SetCaps(ctx, lab.CephUser, "mon", caps, "osd", "profile rbd pool=rbd, profile rbd-read-only pool="+lab.VMPool)
 	}
 	return harness.InTurn(
 		func() error { return errors.Join(err, s.AwaitAddressesKnown(ctx)) },
@@ -315,11 +315,11 @@ func awaitOSDServes(ctx context.Context, s *cloud.Estate, osd int) error {
 	return harness.Await(ctx, cloud.BootLimit, fmt.Sprintf("a write through osd.%d", osd), func() error {
 		attempt++
 		image := "probe" + strconv.Itoa(attempt)
-		placed, err := s.Ceph(ctx, "osd", "map", lab.GuestPool, "rbd_id."+image)
+		placed, err := s.Ceph(ctx, "osd", "map", lab.VMPool, "rbd_id."+image)
 		if err != nil || !strings.HasSuffix(strings.TrimSpace(placed), fmt.Sprintf("p%d)", osd)) {
 			return errors.Join(err, errors.New(placed))
 		}
-		_, err = s.RBD(ctx, "create", lab.GuestPool+"/"+image, "--size", "1M")
+		_, err = s.RBD(ctx, "create", lab.VMPool+"/"+image, "--size", "1M")
 		return err
 	})
 }

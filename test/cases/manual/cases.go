@@ -27,6 +27,6 @@ func Cases() []lab.Case {
 			Prepare: harness.GetSSHServer,
 			Run:     func(ctx context.Context, t *lab.T) error { return followReadmeWithBackups(ctx, t.Lab) },
 		},
-		harness.Setup{Form: formInGuestPool, Takes: time.Minute}.Case("manual/move-volume", moveVolume),
+		harness.Setup{Form: formInVMPool, Takes: time.Minute}.Case("manual/move-volume", moveVolume),
 	}
 }

@@ -25,7 +25,7 @@ var readmeCommands = regexp.MustCompile("(?s)\napt install [^\n]*\n(keepone init
 // protected after that.
 func followReadme(ctx context.Context, l *lab.Lab) error {
 	t := &tutorial{Cluster: &harness.Cluster{Lab: l, Address: lab.ServiceAddress(1)}, acceptsProposals: true}
-	if err := errors.Join(prepareTutorial(ctx, t.Cluster), l.AddGuestPool(ctx)); err != nil {
+	if err := errors.Join(prepareTutorial(ctx, t.Cluster), l.AddVMPool(ctx)); err != nil {
 		return fmt.Errorf("prepare the nodes: %w", err)
 	}
 	if err := withSystemctl(ctx, l, t.runReadme); err != nil {
@@ -45,7 +45,7 @@ func followReadme(ctx context.Context, l *lab.Lab) error {
 	first := t.Node(1)
 	return harness.InTurn(
 		func() error {
-			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"history", "--all"}, "keepone has set up OpenNebula", "has allowed its Ceph user to read "+lab.GuestPool)
+			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"history", "--all"}, "keepone has set up OpenNebula", "has allowed its Ceph user to read "+lab.VMPool)
 		},
 		func() error {
 			return t.AwaitSaid(ctx, protectionTimeout, first, []string{"vm", "list"}, "2 of 2 VMs are protected")
@@ -56,7 +56,7 @@ func followReadme(ctx context.Context, l *lab.Lab) error {
 		func() error { return t.AwaitSaid(ctx, harness.FormLimit, first, []string{"status"}, "no backup") },
 		func() error { return hypervisorsCannotOpenVolume(ctx, l) },
 		func() error { return victim.PowerCut(ctx) },
-		func() error { return estate.AwaitGuests(ctx, vms, victim) },
+		func() error { return estate.AwaitVMs(ctx, vms, victim) },
 		func() error { return errors.Join(estate.StartedOnce(vms, victim), estate.RanOnce(ctx)) },
 	)
 }
@@ -108,7 +108,7 @@ func (t *tutorial) runReadme(ctx context.Context) error {
 
 // hypervisorsCannotOpenVolume uses a key with the caps that OpenNebula's manual gives to libvirt.
 func hypervisorsCannotOpenVolume(ctx context.Context, l *lab.Lab) error {
-	keyring, err := l.Ceph(ctx, "auth", "get-or-create", "client.libvirt", "mon", "profile rbd", "osd", "profile rbd pool="+lab.GuestPool)
+	keyring, err := l.Ceph(ctx, "auth", "get-or-create", "client.libvirt", "mon", "profile rbd", "osd", "profile rbd pool="+lab.VMPool)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func hypervisorsCannotOpenVolume(ctx context.Context, l *lab.Lab) error {
 	if _, err := l.RBD(ctx, "info", "keepone/"+harness.Service); err != nil {
 		return err
 	}
-	if _, err := n.Exec(ctx, "rbd", "--id", "libvirt", "ls", lab.GuestPool); err != nil {
+	if _, err := n.Exec(ctx, "rbd", "--id", "libvirt", "ls", lab.VMPool); err != nil {
 		return fmt.Errorf("libvirt's key does not work for the VMs' pool: %w", err)
 	}
 	out, err := n.Exec(ctx, "rbd", "--id", "libvirt", "info", "keepone/"+harness.Service)

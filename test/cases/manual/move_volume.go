@@ -11,14 +11,14 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// formInGuestPool forms a cluster whose volume is in the pool of the datastores. keepone's key has no other pool.
-func formInGuestPool(ctx context.Context, l *lab.Lab, edits ...harness.Edit) (*harness.Cluster, error) {
-	caps := ceph.NewCaps([]ceph.Use{{Pool: lab.GuestPool}})
-	if err := errors.Join(l.AddGuestPool(ctx), l.SetCaps(ctx, lab.CephUser, "mon", caps.Mon, "osd", caps.OSD, "mgr", caps.Mgr)); err != nil {
+// formInVMPool forms a cluster whose volume is in the pool of the datastores. keepone's key has no other pool.
+func formInVMPool(ctx context.Context, l *lab.Lab, edits ...harness.Edit) (*harness.Cluster, error) {
+	caps := ceph.NewCaps([]ceph.Use{{Pool: lab.VMPool}})
+	if err := errors.Join(l.AddVMPool(ctx), l.SetCaps(ctx, lab.CephUser, "mon", caps.Mon, "osd", caps.OSD, "mgr", caps.Mgr)); err != nil {
 		return nil, err
 	}
 	return harness.Form(ctx, l, append(edits, func(c *harness.Cluster) {
-		c.Document = strings.Replace(c.Document, fmt.Sprintf("pool = %q", lab.Pool), fmt.Sprintf("pool = %q", lab.GuestPool), 1)
+		c.Document = strings.Replace(c.Document, fmt.Sprintf("pool = %q", lab.Pool), fmt.Sprintf("pool = %q", lab.VMPool), 1)
 	})...)
 }
 
@@ -33,7 +33,7 @@ func moveVolume(ctx context.Context, c *harness.Cluster) error {
 	for user, file := range map[string]string{"client.admin": harness.AdminKeyring, "client.libvirt": "/etc/ceph/ceph.client.libvirt.keyring"} {
 		args := []string{"auth", "get-or-create", user}
 		if user == "client.libvirt" {
-			args = append(args, "mon", "profile rbd", "osd", "profile rbd pool="+lab.GuestPool)
+			args = append(args, "mon", "profile rbd", "osd", "profile rbd pool="+lab.VMPool)
 		}
 		keyring, err := c.Ceph(ctx, args...)
 		if err := errors.Join(err, harness.Write(n, file, keyring+"\n")); err != nil {

@@ -55,7 +55,7 @@ func frontEndDrained(ctx context.Context, o *cloud.Cloud) error {
 	if err != nil {
 		return err
 	}
-	ids, err := o.GuestsOn(ctx, holder)
+	ids, err := o.VMsOn(ctx, holder)
 	if err != nil {
 		return err
 	}
@@ -63,14 +63,14 @@ func frontEndDrained(ctx context.Context, o *cloud.Cloud) error {
 	if err != nil {
 		return err
 	}
-	left, err := o.GuestsOn(ctx, holder)
+	left, err := o.VMsOn(ctx, holder)
 	if err != nil || len(left) > 0 {
 		return errors.Join(err, fmt.Errorf("%s has the virtual machines %v", holder.Name, left))
 	}
 	if now, _, err := o.Holder(ctx, o.AnyUp()); err != nil || now == holder {
 		return errors.Join(err, fmt.Errorf("%s still runs the front-end: %s", holder.Name, out))
 	}
-	if err := o.AwaitGuests(ctx, ids, holder); err != nil {
+	if err := o.AwaitVMs(ctx, ids, holder); err != nil {
 		return err
 	}
 	out, err = o.Keepone(ctx, o.AnyUp(), "undrain", holder.Name)
@@ -79,7 +79,7 @@ func frontEndDrained(ctx context.Context, o *cloud.Cloud) error {
 
 // repaired cuts the power of a node, and waits until its virtual machines run elsewhere.
 func repaired(ctx context.Context, o *cloud.Cloud, n *lab.Node, others ...int) error {
-	ids, err := o.GuestsOn(ctx, n)
+	ids, err := o.VMsOn(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func repaired(ctx context.Context, o *cloud.Cloud, n *lab.Node, others ...int) e
 		return err
 	}
 	for range 3 { // one look of keepone asks for the fence, and a later one moves the virtual machines
-		if err = o.AwaitGuests(ctx, append(ids, others...), n); err == nil {
+		if err = o.AwaitVMs(ctx, append(ids, others...), n); err == nil {
 			break
 		}
 	}

@@ -42,7 +42,7 @@ func hostsOfOpenNebula(ctx context.Context, c *harness.Cluster) error {
 		{"other requests are refused", otherRequestsRefused},
 		{"a hundred requests are one order", hundredRequests},
 		{"monitoring fails, the host runs", monitoringFails},
-		{"drain with guests", drainedWithGuests},
+		{"drain with guests", drainedWithVMs},
 		{"a host dies", hostDies},
 		{"the front-end's node dies", holderDies},
 		{"the BMC of a host is dead", deadBMC},
@@ -100,7 +100,7 @@ func monitoringFails(ctx context.Context, o *cloud.Cloud) error {
 	if err != nil {
 		return err
 	}
-	ids, err := o.GuestsOn(ctx, n)
+	ids, err := o.VMsOn(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func monitoringFails(ctx context.Context, o *cloud.Cloud) error {
 	if err := n.Start(ctx, lab.Hypervisor); err != nil {
 		return err
 	}
-	return errors.Join(o.AwaitGuests(ctx, ids, nil), awaitMonitored(ctx, o, n))
+	return errors.Join(o.AwaitVMs(ctx, ids, nil), awaitMonitored(ctx, o, n))
 }
 
 // awaitMonitored waits until a host has left the state ERROR, which takes longer than its answers.
@@ -130,20 +130,20 @@ func awaitMonitored(ctx context.Context, o *cloud.Cloud, n *lab.Node) error {
 	})
 }
 
-// drainedWithGuests has all virtual machines leave a node.
-func drainedWithGuests(ctx context.Context, o *cloud.Cloud) error {
+// drainedWithVMs has all virtual machines leave a node.
+func drainedWithVMs(ctx context.Context, o *cloud.Cloud) error {
 	n, err := idle(ctx, o)
 	if err != nil {
 		return err
 	}
-	ids, err := o.GuestsOn(ctx, n)
+	ids, err := o.VMsOn(ctx, n)
 	if err != nil {
 		return err
 	}
 	if _, err := o.Keepone(ctx, n, "drain", n.Name, "--guests", "--yes"); err != nil {
 		return err
 	}
-	if left, err := o.GuestsOn(ctx, n); err != nil || len(left) > 0 {
+	if left, err := o.VMsOn(ctx, n); err != nil || len(left) > 0 {
 		return errors.Join(err, fmt.Errorf("%s has the virtual machines %v", n.Name, left))
 	}
 	if _, err := o.Keepone(ctx, n, "undrain", n.Name); err != nil {
@@ -163,7 +163,7 @@ func hostDies(ctx context.Context, o *cloud.Cloud) error {
 
 // lose cuts the power of a node, and waits until its virtual machines run elsewhere.
 func lose(ctx context.Context, o *cloud.Cloud, n *lab.Node) error {
-	ids, err := o.GuestsOn(ctx, n)
+	ids, err := o.VMsOn(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func lose(ctx context.Context, o *cloud.Cloud, n *lab.Node) error {
 	if err := n.PowerCut(ctx); err != nil {
 		return err
 	}
-	if err := o.AwaitGuests(ctx, ids, n); err != nil {
+	if err := o.AwaitVMs(ctx, ids, n); err != nil {
 		return err
 	}
 	return o.StartedOnce(ids, n)
@@ -268,11 +268,11 @@ func deadBMC(ctx context.Context, o *cloud.Cloud) error {
 	}); err != nil {
 		return err
 	}
-	ids, err := o.GuestsOn(ctx, o.Outside)
+	ids, err := o.VMsOn(ctx, o.Outside)
 	if err != nil {
 		return err
 	}
-	if len(ids) != cloud.GuestsPerHost || !o.Outside.IsUp() {
+	if len(ids) != cloud.VMsPerHost || !o.Outside.IsUp() {
 		return fmt.Errorf("%s has the virtual machines %v, and is on: %t", o.Outside.Name, ids, o.Outside.IsUp())
 	}
 	return onlyOnce(ctx, o, "fence", "fence requested")
@@ -284,22 +284,22 @@ func reconciled(ctx context.Context, o *cloud.Cloud) error {
 	if err := o.Outside.BMC().Heal(ctx); err != nil {
 		return err
 	}
-	left, err := o.GuestsOn(ctx, o.Outside)
+	left, err := o.VMsOn(ctx, o.Outside)
 	if err != nil {
 		return err
 	}
-	all, err := o.Guests(ctx)
+	all, err := o.VMs(ctx)
 	if err != nil {
 		return err
 	}
 	interrupted := all[len(all)-1]
-	if interrupted.LCM != cloud.GuestProlog {
+	if interrupted.LCM != cloud.VMProlog {
 		return fmt.Errorf("the interrupted deployment is in LCM state %d", interrupted.LCM)
 	}
 	if _, err := o.Keepone(ctx, o.AnyUp(), "opennebula", "reconcile", harness.Service, "--apply", "--yes"); err != nil {
 		return err
 	}
-	if err := o.AwaitGuests(ctx, append(left, interrupted.ID), o.Outside); err != nil {
+	if err := o.AwaitVMs(ctx, append(left, interrupted.ID), o.Outside); err != nil {
 		return err
 	}
 	return o.StartedOnce(left, o.Outside)
@@ -317,7 +317,7 @@ func idle(ctx context.Context, o *cloud.Cloud) (*lab.Node, error) {
 		return nil, err
 	}
 	for _, n := range o.Nodes() {
-		ids, err := o.GuestsOn(ctx, n)
+		ids, err := o.VMsOn(ctx, n)
 		if err != nil {
 			return nil, err
 		}

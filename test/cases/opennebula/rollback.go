@@ -24,7 +24,7 @@ func rolledBackCloud(ctx context.Context, c *harness.Cluster) error {
 	if err != nil {
 		return err
 	}
-	moved, err := o.GuestsOn(ctx, n)
+	moved, err := o.VMsOn(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func rolledBackCloud(ctx context.Context, c *harness.Cluster) error {
 	c.Printf("%5.1f s until each virtual machine that runs elsewhere is named", time.Since(began).Seconds())
 	_, _ = o.Keepone(ctx, o.AnyUp(), "opennebula", "reconcile", harness.Service, "--apply", "--yes") // its exit code says that something is left
 	for _, id := range moved {
-		starts, err := o.GuestStarts(id)
+		starts, err := o.VMStarts(id)
 		if err != nil || slices.ContainsFunc(starts, func(s string) bool { return strings.Contains(s, "twice") }) {
 			return errors.Join(err, fmt.Errorf("%w: virtual machine %d ran twice at the same time: %v", lab.ErrBroken, id, starts))
 		}
@@ -72,7 +72,7 @@ func awaitRepair(ctx context.Context, o *cloud.Cloud, command string, ids []int)
 // others are where OpenNebula has them, and enables its hosts again.
 func putRight(ctx context.Context, o *cloud.Cloud, ids []int) error {
 	for _, id := range ids {
-		starts, err := o.GuestStarts(id)
+		starts, err := o.VMStarts(id)
 		if err != nil {
 			return err
 		}
@@ -100,5 +100,5 @@ func putRight(ctx context.Context, o *cloud.Cloud, ids []int) error {
 			return err
 		}
 	}
-	return errors.Join(o.AwaitGuests(ctx, ids, nil), o.RanOnce(ctx))
+	return errors.Join(o.AwaitVMs(ctx, ids, nil), o.RanOnce(ctx))
 }

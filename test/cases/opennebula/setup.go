@@ -80,7 +80,7 @@ echo '<VNET><ID>0</ID><NAME>public</NAME><VN_MAD>bridge</VN_MAD><BRIDGE>svc0</BR
 // settingsOfOpenNebula checks and corrects an installation by hand, which then survives a power cut with all its units.
 func settingsOfOpenNebula(ctx context.Context, c *harness.Cluster) error {
 	if err := errors.Join(
-		c.AddGuestPool(ctx),
+		c.AddVMPool(ctx),
 		c.SetCaps(ctx, lab.CephUser, "mon", ceph.NewCaps(nil).Mon, "osd", "profile rbd"),
 		inHolder(ctx, c, installByHand, networkConf),
 		inHolder(ctx, c, `sha256sum`+settingsFiles+` >/run/sums; stat -c '%a %u %g'`+settingsFiles+` >/run/owners; systemctl show -p MainPID opennebula >/run/pid`, networkConf),

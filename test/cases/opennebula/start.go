@@ -30,7 +30,7 @@ sed -i '1a MAD = [ EXECUTABLE = "one_new", ARGUMENTS = "-t 1" ]' /etc/one/oned.c
 // power cut it answers without waiting for either. Status names the broken one until it is repaired.
 func fastStart(ctx context.Context, c *harness.Cluster) error {
 	// For the storage fence the setup checks the datastores' pool, and permissions that `keepone ceph setup` grants.
-	if err := c.AddGuestPool(ctx); err != nil {
+	if err := c.AddVMPool(ctx); err != nil {
 		return err
 	}
 	if err := c.SetCaps(ctx, lab.CephUser, "mon", ceph.NewCaps(nil).Mon, "osd", "profile rbd"); err != nil {

@@ -59,5 +59,5 @@ func loseHolderWithVMs(ctx context.Context, m *pcmk.Managed, s *cloud.Estate) (*
 	if _, _, err := m.Loses(ctx, harness.PowerCut); err != nil {
 		return nil, err
 	}
-	return holder, errors.Join(s.AwaitRestart(ctx, ids, holder), s.AwaitGuests(ctx, s.All, holder))
+	return holder, errors.Join(s.AwaitRestart(ctx, ids, holder), s.AwaitVMs(ctx, s.All, holder))
 }

@@ -30,7 +30,7 @@ func lowTwice(p *harness.Plant) error {
 	if err != nil {
 		return err
 	}
-	guestsRun := func() error { return errors.Join(s.AwaitGuests(p.Ctx, ids, nil), s.RanOnce(p.Ctx)) }
+	vmsRun := func() error { return errors.Join(s.AwaitVMs(p.Ctx, ids, nil), s.RanOnce(p.Ctx)) }
 	return harness.InTurn(
 		p.ConfigureUPS(""), p.Battery("OB", 60), p.Shows(harness.PlanBound, "status", "has no mains"),
 		p.Prints(holder, "roll --reboot --yes", false, "has no mains"),
@@ -38,11 +38,11 @@ func lowTwice(p *harness.Plant) error {
 		p.Battery("OL", 30), p.SwitchOn(p.Node(2)),
 		p.Shows(harness.PlanBound, "status", "has 30% of the 50% that a start needs", "keepone power on"),
 		p.Shows(harness.PlanBound, "power status", "mains 30%", "waiting for the battery", "keepone power on"), p.OnlyOn(time.Second, p.Node(2)),
-		p.Battery("OL", 80), p.Shows(harness.PlanBound, "power status", harness.RunsAgain, "Virtual machines that keepone had stopped: 3"), guestsRun,
+		p.Battery("OL", 80), p.Shows(harness.PlanBound, "power status", harness.RunsAgain, "Virtual machines that keepone had stopped: 3"), vmsRun,
 		p.Battery("OB", 20), p.OnlyOn(harness.PlanBound),
 		p.Battery("OL", 30), func() error { return harness.Each(p.Nodes(), func(n *lab.Node) error { return n.PowerOn(p.Ctx) }) },
 		p.Shows(harness.PlanBound, "status", "has 30% of the 50% that a start needs", "keepone power on"),
-		p.Prints(holder, "power on", true), p.Shows(harness.PlanBound, "power status", harness.RunsAgain), guestsRun,
+		p.Prints(holder, "power on", true), p.Shows(harness.PlanBound, "power status", harness.RunsAgain), vmsRun,
 		p.Boots(2, 2, 2), p.Shows(harness.PlanBound, "status", "Nothing is wrong."),
 	)
 }

@@ -69,7 +69,7 @@ func rollWithUnmovableVMs(p *harness.Plant) error {
 		p.Prints(holder, "roll status", true, "The roll is complete"),
 		func() error {
 			return errors.Join(
-				s.AwaitGuests(p.Ctx, []int{pinned, ordinary}, nil), s.AwaitHosts(p.Ctx), s.RanOnce(p.Ctx),
+				s.AwaitVMs(p.Ctx, []int{pinned, ordinary}, nil), s.AwaitHosts(p.Ctx), s.RanOnce(p.Ctx),
 				s.ExpectStarts(pinned, n.Name, n.Name), s.ExpectStarts(off, n.Name),
 			)
 		},

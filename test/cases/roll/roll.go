@@ -83,7 +83,7 @@ func rollWithCommand(p *harness.Plant) error {
 			})
 		},
 		func() error {
-			return errors.Join(s.AwaitGuests(p.Ctx, ids, nil), s.AwaitHosts(p.Ctx), s.RanOnce(p.Ctx))
+			return errors.Join(s.AwaitVMs(p.Ctx, ids, nil), s.AwaitHosts(p.Ctx), s.RanOnce(p.Ctx))
 		},
 	)
 }

@@ -18,9 +18,9 @@ func (r release) cloudCase() lab.Case {
 		u := &upgrade{Cluster: s.Cluster, from: r}
 		return u.upgradeCloud(ctx, s)
 	})
-	prepareGuests := c.Prepare
+	prepareVMs := c.Prepare
 	c.Prepare = func(ctx context.Context, host *lab.Host, work string) error {
-		return errors.Join(prepareGuests(ctx, host, work), r.prepare(ctx, host, work))
+		return errors.Join(prepareVMs(ctx, host, work), r.prepare(ctx, host, work))
 	}
 	c.Programs = oldDir
 	c.Alone = true
@@ -82,7 +82,7 @@ func restartsVMsOfHolder(ctx context.Context, s *cloud.Estate) error {
 	if err != nil {
 		return err
 	}
-	ids, err := s.GuestsOn(ctx, holder)
+	ids, err := s.VMsOn(ctx, holder)
 	if err != nil {
 		return err
 	}

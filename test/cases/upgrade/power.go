@@ -23,7 +23,7 @@ func outagesDuringAnUpgrade(p *harness.Plant) error {
 		return err
 	}
 	isWhole := func() error {
-		return errors.Join(awaitWhole(p.Ctx, p.Cluster), hosts.AwaitGuests(p.Ctx, ids, nil), hosts.RanOnce(p.Ctx))
+		return errors.Join(awaitWhole(p.Ctx, p.Cluster), hosts.AwaitVMs(p.Ctx, ids, nil), hosts.RanOnce(p.Ctx))
 	}
 	shutsDown := func() error { return harness.InTurn(p.Battery("OB LB", 10), p.OnlyOn(harness.PlanBound)) }
 	startsFrom := func(n *lab.Node) func() error {

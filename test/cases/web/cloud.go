@@ -70,7 +70,7 @@ func withCloud(play func(context.Context, cloudNight) error) func(context.Contex
 func (n cloudNight) createVMs(ctx context.Context, node *lab.Node, templates ...string) error {
 	ids, err := n.estate.Create(ctx, node, templates...)
 	for _, id := range ids {
-		err = errors.Join(err, n.AddGuestDisk(ctx, id))
+		err = errors.Join(err, n.AddVMDisk(ctx, id))
 	}
 	return err
 }
@@ -192,7 +192,7 @@ func blackoutOnThePage(ctx context.Context, n cloudNight) error {
 			return errors.Join(harness.Pass(ctx, gap), n.holder.PowerCut(ctx), harness.Pass(ctx, gap))
 		},
 		func() error { return harness.Each(n.Nodes(), func(node *lab.Node) error { return node.PowerOn(ctx) }) },
-		func() error { return n.estate.AwaitGuests(ctx, n.estate.All, nil) },
+		func() error { return n.estate.AwaitVMs(ctx, n.estate.All, nil) },
 		func() error { return n.reportsDowntimeSince(ctx, cut, 2*gap) },
 		n.Awaits(cloud.RestartLimit, browser.Has("h1", "6 VMs run")+" && "+browser.Has("#timeline > li.now", "Blackout")+" && "+browser.Lacks("so far")),
 		n.Sees(`document.querySelectorAll("#timeline > li:is(.now, .soon)").length == 1`), n.Sees(browser.Has("#timeline .phases", "Blackout")),

@@ -85,7 +85,7 @@ func prepareLargeSite(ctx context.Context, c *harness.Cluster) (s LargeSite, err
 	if err := harness.Write(holder, file, c.Document+harness.ManyHostSections()); err != nil {
 		return s, err
 	}
-	if _, err := hosts.Oned(ctx, "lab.crowd", harness.ManyHosts, harness.ManyGuests); err != nil {
+	if _, err := hosts.Oned(ctx, "lab.crowd", harness.ManyHosts, harness.ManyVMs); err != nil {
 		return s, err
 	}
 	_, err = c.Keepone(ctx, holder, "config", "apply", "--yes", file)

@@ -31,7 +31,7 @@ func (s *Estate) PrepareAssessment(ctx context.Context) (*lab.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	keyring, err := s.Ceph(ctx, "auth", "get-or-create", "client.libvirt", "mon", "profile rbd", "osd", "profile rbd pool="+lab.GuestPool)
+	keyring, err := s.Ceph(ctx, "auth", "get-or-create", "client.libvirt", "mon", "profile rbd", "osd", "profile rbd pool="+lab.VMPool)
 	if err != nil {
 		return nil, err
 	}

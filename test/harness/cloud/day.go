@@ -13,10 +13,10 @@ import (
 // dayEstate implements DaySite for keepone.
 type dayEstate struct {
 	*Estate
-	guests map[*lab.Node]dayGuest // that have to survive
+	vms map[*lab.Node]dayVM // that have to survive
 }
 
-type dayGuest struct {
+type dayVM struct {
 	id      int
 	process string
 }
@@ -24,14 +24,14 @@ type dayGuest struct {
 // DayRecovery is how long Ceph and the front-end may need to respond again.
 const DayRecovery = 3 * time.Minute
 
-func guestProcess(ctx context.Context, n *lab.Node, id int) string {
+func vmProcess(ctx context.Context, n *lab.Node, id int) string {
 	return identifyProcess(ctx, n, fmt.Sprintf("^[^ ]*qemu.* guest=one-%d,", id))
 }
 
 // Endure runs a disturbance while a client writes to the front-end, and returns its harm. Lost records are an error, and so
 // is a VM that survives and does not write any more.
 func (s *Estate) Endure(ctx context.Context, d Disturbance) (Harm, error) {
-	site, err := s.withGuestOnEachNode(ctx)
+	site, err := s.withVMOnEachNode(ctx)
 	if err != nil {
 		return Harm{}, err
 	}
@@ -60,25 +60,25 @@ func (s *Estate) Endure(ctx context.Context, d Disturbance) (Harm, error) {
 		)
 	})
 	client.Stop()
-	for n, guest := range site.guests {
-		if guestProcess(ctx, n, guest.id) != guest.process {
+	for n, vm := range site.vms {
+		if vmProcess(ctx, n, vm.id) != vm.process {
 			h.VMs++
 			continue
 		}
-		err = errors.Join(err, s.KeepsWriting(ctx, guest.id))
+		err = errors.Join(err, s.KeepsWriting(ctx, vm.id))
 	}
 	s.Printf("%s: %s, longest pause of the front-end %.0f s", d.Name, h, client.GapAround(began).Length().Seconds())
 	verdict, errVerify := client.Verify(ctx)
 	return h, errors.Join(err, errVerify, harness.NothingLost(verdict), s.NothingBroken(ctx))
 }
 
-// withGuestOnEachNode starts a VM on each node that has none, and waits until keepone could fence every node.
-func (s *Estate) withGuestOnEachNode(ctx context.Context) (dayEstate, error) {
-	site := dayEstate{s, map[*lab.Node]dayGuest{}}
+// withVMOnEachNode starts a VM on each node that has none, and waits until keepone could fence every node.
+func (s *Estate) withVMOnEachNode(ctx context.Context) (dayEstate, error) {
+	site := dayEstate{s, map[*lab.Node]dayVM{}}
 	find := func(n *lab.Node) bool {
 		for _, id := range s.All {
-			if process := guestProcess(ctx, n, id); process != "" {
-				site.guests[n] = dayGuest{id, process}
+			if process := vmProcess(ctx, n, id); process != "" {
+				site.vms[n] = dayVM{id, process}
 				return true
 			}
 		}
@@ -97,19 +97,19 @@ func (s *Estate) withGuestOnEachNode(ctx context.Context) (dayEstate, error) {
 
 // ShutDown stops the programs in the order of their units. The guest takes a while, and sshd has stopped by then.
 func (s dayEstate) ShutDown(ctx context.Context, n *lab.Node) error {
-	const guestShutdownTime = 30 * time.Second
-	guest := s.guests[n]
+	const vmShutdownTime = 30 * time.Second
+	vm := s.vms[n]
 	return harness.InTurn(
 		func() error { return n.StopPacemaker(ctx) },
 		func() error { _, err := s.Keepone(ctx, n, "service", "stop", "--shutdown", "--yes"); return err },
 		func() error { return errors.Join(n.Stop(ctx, lab.Daemon), n.BlockTraffic(ctx, lab.HostTraffic)) },
-		func() error { return harness.Pass(ctx, guestShutdownTime) },
-		func() error { return s.KeepsWriting(ctx, guest.id) },
+		func() error { return harness.Pass(ctx, vmShutdownTime) },
+		func() error { return s.KeepsWriting(ctx, vm.id) },
 		func() error {
-			if guestProcess(ctx, n, guest.id) == guest.process {
-				delete(s.guests, n)
+			if vmProcess(ctx, n, vm.id) == vm.process {
+				delete(s.vms, n)
 			}
-			_, err := n.Exec(ctx, "virsh", "--connect", "qemu:///system", "destroy", fmt.Sprint("one-", guest.id)) // it ignores ACPI
+			_, err := n.Exec(ctx, "virsh", "--connect", "qemu:///system", "destroy", fmt.Sprint("one-", vm.id)) // it ignores ACPI
 			return err
 		},
 		func() error { return n.Stop(ctx, lab.Guard) },

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// GuestsPerHost is how many virtual machines each KVM host runs at first.
-	GuestsPerHost = 2
+	// VMsPerHost is how many virtual machines each KVM host runs at first.
+	VMsPerHost = 2
 	// KvmHost is the KVM host without keepone in the cluster document.
 	KvmHost = "kvm"
 	// RestartLimit bounds the time until the virtual machines of a lost host run elsewhere.
@@ -42,7 +42,7 @@ type Cloud struct {
 }
 
 // Guest is a virtual machine as OpenNebula reports it.
-type Guest struct {
+type VM struct {
 	ID    int    `xml:"ID"`
 	State int    `xml:"STATE"`
 	LCM   int    `xml:"LCM_STATE"`
@@ -52,9 +52,9 @@ type Guest struct {
 
 // States of OpenNebula's virtual machines.
 const (
-	GuestActive  = 3
-	GuestProlog  = 1
-	GuestRunning = 3
+	VMActive  = 3
+	VMProlog  = 1
+	VMRunning = 3
 )
 
 // AddCloud adds all nodes as KVM hosts, each with some virtual machines.
@@ -69,7 +69,7 @@ func AddCloud(ctx context.Context, c *harness.Cluster) (*Cloud, error) {
 		if err != nil {
 			return nil, err
 		}
-		for range GuestsPerHost {
+		for range VMsPerHost {
 			id, err := o.Deploy(ctx, host, "")
 			if err != nil {
 				return nil, err
@@ -77,7 +77,7 @@ func AddCloud(ctx context.Context, c *harness.Cluster) (*Cloud, error) {
 			ids = append(ids, id)
 		}
 	}
-	return o, o.AwaitGuests(ctx, ids, nil)
+	return o, o.AwaitVMs(ctx, ids, nil)
 }
 
 // Oned calls OpenNebula as its own tools do.
@@ -113,13 +113,13 @@ func (o *Cloud) Deploy(ctx context.Context, host, template string) (int, error) 
 	return id, err
 }
 
-func (o *Cloud) Guests(ctx context.Context) ([]Guest, error) {
+func (o *Cloud) VMs(ctx context.Context) ([]VM, error) {
 	text, err := o.Oned(ctx, "one.vmpool.info", -2, -1, -1, -1)
 	if err != nil {
 		return nil, err
 	}
 	var pool struct {
-		VMs []Guest `xml:"VM"`
+		VMs []VM `xml:"VM"`
 	}
 	if err := xml.Unmarshal([]byte(text), &pool); err != nil {
 		return nil, fmt.Errorf("read virtual machines: %w", err)
@@ -127,27 +127,27 @@ func (o *Cloud) Guests(ctx context.Context) ([]Guest, error) {
 	return pool.VMs, nil
 }
 
-// GuestsOn returns the virtual machines that OpenNebula counts on a node.
-func (o *Cloud) GuestsOn(ctx context.Context, n *lab.Node) ([]int, error) {
-	all, err := o.Guests(ctx)
+// VMsOn returns the virtual machines that OpenNebula counts on a node.
+func (o *Cloud) VMsOn(ctx context.Context, n *lab.Node) ([]int, error) {
+	all, err := o.VMs(ctx)
 	var ids []int
 	for _, g := range all {
-		if g.Host == n.Name && g.State == GuestActive {
+		if g.Host == n.Name && g.State == VMActive {
 			ids = append(ids, g.ID)
 		}
 	}
 	return ids, err
 }
 
-// AwaitGuests waits until virtual machines run on another node than the lost one, which may be nil.
-func (o *Cloud) AwaitGuests(ctx context.Context, ids []int, lost *lab.Node) error {
+// AwaitVMs waits until virtual machines run on another node than the lost one, which may be nil.
+func (o *Cloud) AwaitVMs(ctx context.Context, ids []int, lost *lab.Node) error {
 	return harness.Await(ctx, RestartLimit+time.Duration(len(ids))*time.Second/2, fmt.Sprintf("virtual machines %v running", ids), func() error {
-		all, err := o.Guests(ctx)
+		all, err := o.VMs(ctx)
 		if err != nil {
 			return err
 		}
 		for _, g := range all {
-			runs := g.State == GuestActive && g.LCM == GuestRunning && (lost == nil || g.Host != lost.Name)
+			runs := g.State == VMActive && g.LCM == VMRunning && (lost == nil || g.Host != lost.Name)
 			if slices.Contains(ids, g.ID) && !runs {
 				return fmt.Errorf("virtual machine %d: state %d, LCM state %d on %s", g.ID, g.State, g.LCM, g.Host)
 			}
@@ -159,15 +159,15 @@ func (o *Cloud) AwaitGuests(ctx context.Context, ids []int, lost *lab.Node) erro
 // RanOnce checks where the virtual machines were started. No copy may have run beside another one, and
 // each one must be where OpenNebula counts it.
 func (o *Cloud) RanOnce(ctx context.Context) error {
-	all, err := o.Guests(ctx)
+	all, err := o.VMs(ctx)
 	if err != nil {
 		return err
 	}
 	for _, g := range all {
-		if g.LCM != GuestRunning {
+		if g.LCM != VMRunning {
 			continue
 		}
-		starts, err := o.GuestStarts(g.ID)
+		starts, err := o.VMStarts(g.ID)
 		if err != nil {
 			return err
 		}
@@ -184,7 +184,7 @@ func (o *Cloud) RanOnce(ctx context.Context) error {
 // StartedOnce checks that virtual machines were started once more since the loss of their node.
 func (o *Cloud) StartedOnce(ids []int, lost *lab.Node) error {
 	for _, id := range ids {
-		starts, err := o.GuestStarts(id)
+		starts, err := o.VMStarts(id)
 		if err != nil {
 			return err
 		}

@@ -48,11 +48,11 @@ const (
 // AddKVMHosts is AddEstate without the setup.
 func AddKVMHosts(ctx context.Context, c *harness.Cluster, real bool, driver string) (*Estate, error) {
 	s := &Estate{Cloud: &Cloud{Cluster: c}, real: real, EndedLives: map[int]int{}}
-	if err := c.AddGuestPool(ctx); err != nil {
+	if err := c.AddVMPool(ctx); err != nil {
 		return nil, err
 	}
 	if real {
-		if err := c.UseRealGuests(ctx); err != nil {
+		if err := c.UseRealVMs(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -140,17 +140,17 @@ func (s *Estate) AwaitHosts(ctx context.Context) error {
 	})
 }
 
-// PortableGuest vouches for the files and the network that the lab gives a real guest on every node.
-const PortableGuest = "KEEPONE_PORTABLE = \"kernel, initrd, disk, interface, serial\"\n"
+// PortableVM vouches for the files and the network that the lab gives a real guest on every node.
+const PortableVM = "KEEPONE_PORTABLE = \"kernel, initrd, disk, interface, serial\"\n"
 
 // Create starts virtual machines on a node, one for each template, and returns their IDs.
 func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (ids []int, err error) {
 	for _, template := range templates {
 		if s.real && !strings.Contains(template, "KEEPONE_PORTABLE") {
-			template = PortableGuest + template
+			template = PortableVM + template
 		}
 		if s.real {
-			if err := s.AddGuestDisk(ctx, len(s.All)); err != nil {
+			if err := s.AddVMDisk(ctx, len(s.All)); err != nil {
 				return nil, err
 			}
 		}
@@ -160,7 +160,7 @@ func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (
 		}
 		ids, s.All = append(ids, id), append(s.All, id)
 	}
-	return ids, errors.Join(s.AwaitGuests(ctx, ids, nil), s.AwaitWrites(ctx, ids))
+	return ids, errors.Join(s.AwaitVMs(ctx, ids, nil), s.AwaitWrites(ctx, ids))
 }
 
 // AwaitWrites waits until real guests have written to their disks since their last start, and respond to a client.
@@ -170,12 +170,12 @@ func (s *Estate) AwaitWrites(ctx context.Context, ids []int) error {
 	}
 	return harness.Await(ctx, BootLimit, fmt.Sprintf("writes of the virtual machines %v", ids), func() error {
 		for _, id := range ids {
-			starts, err := s.GuestStarts(id)
-			lives := s.GuestLives(id)
+			starts, err := s.VMStarts(id)
+			lives := s.VMLives(id)
 			if n := len(lives); err != nil || n == 0 || lives[n-1].Node != starts[len(starts)-1] || lives[n-1].Wrote == 0 || s.EndedLives[id] >= n {
 				return errors.Join(err, fmt.Errorf("%d was started on %v, and has booted as %+v", id, starts, lives))
 			}
-			if node, err := lab.GuestRun(ctx, id, "echo $node"); node != starts[len(starts)-1] {
+			if node, err := lab.VMRun(ctx, id, "echo $node"); node != starts[len(starts)-1] {
 				return errors.Join(err, fmt.Errorf("%d was started on %v, and a client reaches it on %q", id, starts, node))
 			}
 		}
@@ -186,13 +186,13 @@ func (s *Estate) AwaitWrites(ctx context.Context, ids []int) error {
 // ExpectLoss notes that the present lives of the virtual machines are about to end.
 func (s *Estate) ExpectLoss(ids []int) {
 	for _, id := range ids {
-		s.EndedLives[id] = len(s.GuestLives(id))
+		s.EndedLives[id] = len(s.VMLives(id))
 	}
 }
 
 // AwaitRestart waits until virtual machines run and write on another node than the lost one, which may be nil.
 func (s *Estate) AwaitRestart(ctx context.Context, ids []int, lost *lab.Node) error {
-	err := s.AwaitGuests(ctx, ids, lost)
+	err := s.AwaitVMs(ctx, ids, lost)
 	if err == nil {
 		err = s.AwaitWrites(ctx, ids)
 	}
@@ -203,7 +203,7 @@ func (s *Estate) AwaitRestart(ctx context.Context, ids []int, lost *lab.Node) er
 // one before was told is on disk.
 func (s *Estate) NothingBroken(ctx context.Context) error {
 	for _, id := range s.All {
-		lives := s.GuestLives(id)
+		lives := s.VMLives(id)
 		for i := 1; i < len(lives); i++ {
 			if was := max(lives[i-1].Wrote, lives[i-1].Found); lives[i].Found < was {
 				return fmt.Errorf("%w: virtual machine %d has lost writes: %+v", lab.ErrBroken, id, lives)

@@ -16,10 +16,10 @@ import (
 
 // LCM states of OpenNebula's virtual machines beside those of opennebula_site.go. One that is off has 0.
 const (
-	GuestOff     = 0
-	GuestBoot    = 2
-	GuestUnknown = 16
-	GuestMoves   = 60 // PROLOG_MIGRATE_UNKNOWN
+	VMOff     = 0
+	VMBoot    = 2
+	VMUnknown = 16
+	VMMoves   = 60 // PROLOG_MIGRATE_UNKNOWN
 )
 
 // DefaultGuestsAfter is the documented wait for one silent machine. It is not taken from the product, so that the cases notice
@@ -45,7 +45,7 @@ func (s *Estate) Crash(ctx context.Context, n *lab.Node, id int) error {
 }
 
 func (s *Estate) ExpectStarts(id int, want ...string) error {
-	if starts, err := s.GuestStarts(id); err != nil || !slices.Equal(starts, want) {
+	if starts, err := s.VMStarts(id); err != nil || !slices.Equal(starts, want) {
 		return errors.Join(err, fmt.Errorf("virtual machine %d was started on %v, expected %v", id, starts, want))
 	}
 	return nil
@@ -53,9 +53,9 @@ func (s *Estate) ExpectStarts(id int, want ...string) error {
 
 // This file has the steps and checks of the cases with a storage fence.
 
-// GuestStarts is that of the lab. A start beside an old copy is not marked if the case expects old copies.
-func (o *Cloud) GuestStarts(id int) ([]string, error) {
-	starts, err := o.Lab.GuestStarts(id)
+// VMStarts is that of the lab. A start beside an old copy is not marked if the case expects old copies.
+func (o *Cloud) VMStarts(id int) ([]string, error) {
+	starts, err := o.Lab.VMStarts(id)
 	if o.KeepsOldCopies {
 		for i := range starts {
 			starts[i] = strings.TrimSuffix(starts[i], " twice")
@@ -76,7 +76,7 @@ func (s *Estate) AwaitAddressesKnown(ctx context.Context) error {
 // AwaitInspected waits until keepone has read the devices of the VMs that run. Until then they do not move after a storage fence.
 func (s *Estate) AwaitInspected(ctx context.Context) error {
 	return harness.Await(ctx, RestartLimit, "the inspection of the VMs", func() error {
-		guests, err := s.Guests(ctx)
+		vms, err := s.VMs(ctx)
 		if err != nil {
 			return err
 		}
@@ -86,11 +86,11 @@ func (s *Estate) AwaitInspected(ctx context.Context) error {
 			return err
 		}
 		isUninspected := func(r opennebula.Reason) bool { return r.Kind == opennebula.ReasonNotInspected }
-		for _, g := range guests {
+		for _, g := range vms {
 			isInspected := slices.ContainsFunc(list.VMs, func(vm opennebula.VMProtection) bool {
 				return vm.ID == g.ID && vm.State == "RUNNING" && !slices.ContainsFunc(vm.Reasons, isUninspected)
 			})
-			if g.State == GuestActive && g.LCM == GuestRunning && !isInspected {
+			if g.State == VMActive && g.LCM == VMRunning && !isInspected {
 				return fmt.Errorf("virtual machine %d is not inspected: %s", g.ID, out)
 			}
 		}
@@ -99,9 +99,9 @@ func (s *Estate) AwaitInspected(ctx context.Context) error {
 }
 
 // AwaitLife waits until a boot of a real guest exists and meets a condition.
-func (s *Estate) AwaitLife(ctx context.Context, id, life int, what string, meets func(lab.GuestLife) bool) error {
+func (s *Estate) AwaitLife(ctx context.Context, id, life int, what string, meets func(lab.VMLife) bool) error {
 	return harness.Await(ctx, BootLimit, fmt.Sprintf("virtual machine %d: %s", id, what), func() error {
-		if lives := s.GuestLives(id); len(lives) <= life || !meets(lives[life]) {
+		if lives := s.VMLives(id); len(lives) <= life || !meets(lives[life]) {
 			return fmt.Errorf("it has booted as %+v", lives)
 		}
 		return nil
@@ -110,7 +110,7 @@ func (s *Estate) AwaitLife(ctx context.Context, id, life int, what string, meets
 
 // KeepsWriting checks that the newest copy of a real guest goes on writing, and has had no error.
 func (s *Estate) KeepsWriting(ctx context.Context, id int) error {
-	lives := s.GuestLives(id)
+	lives := s.VMLives(id)
 	last := len(lives) - 1
-	return s.AwaitLife(ctx, id, last, "further writes", func(now lab.GuestLife) bool { return now.Wrote > lives[last].Wrote && now.Failed == 0 })
+	return s.AwaitLife(ctx, id, last, "further writes", func(now lab.VMLife) bool { return now.Wrote > lives[last].Wrote && now.Failed == 0 })
 }

@@ -53,7 +53,7 @@ func (g Setup) Case(name string, run func(context.Context, *Estate) error) lab.C
 	if g.Real {
 		c.Takes = max(time.Minute, g.Takes)
 		c.Prepare = func(ctx context.Context, host *lab.Host, work string) error {
-			if err := lab.PrepareGuests(ctx, work); err != nil || !g.Guard {
+			if err := lab.PrepareVMs(ctx, work); err != nil || !g.Guard {
 				return err
 			}
 			return harness.GetSSHServer(ctx, host, work)

@@ -16,8 +16,8 @@ import (
 func (s *Estate) TimeBoot(ctx context.Context, id, before int) (runs, written time.Time, err error) {
 	const often = 20 * time.Millisecond
 	for began := time.Now(); err == nil && written.IsZero(); err = harness.Pass(ctx, often) {
-		starts, _ := s.GuestStarts(id) // there is no file before its first start
-		switch lives := s.GuestLives(id); {
+		starts, _ := s.VMStarts(id) // there is no file before its first start
+		switch lives := s.VMLives(id); {
 		case runs.IsZero() && len(starts) > before:
 			runs = time.Now()
 		case !runs.IsZero() && len(lives) > s.EndedLives[id] && lives[len(lives)-1].Wrote > 0:
@@ -29,8 +29,8 @@ func (s *Estate) TimeBoot(ctx context.Context, id, before int) (runs, written ti
 	return runs, written, err
 }
 
-// GuestsOnHolder starts VMs on the holder of a cloud that is at rest. Each has the lock of a disk in Ceph.
-func GuestsOnHolder(ctx context.Context, c *harness.Cluster, count int, template string) (holder *lab.Node, ids []int, clients []string, err error) {
+// VMsOnHolder starts VMs on the holder of a cloud that is at rest. Each has the lock of a disk in Ceph.
+func VMsOnHolder(ctx context.Context, c *harness.Cluster, count int, template string) (holder *lab.Node, ids []int, clients []string, err error) {
 	s, err := EstateOf(ctx, c)
 	if err != nil {
 		return nil, nil, nil, err
@@ -44,15 +44,15 @@ func GuestsOnHolder(ctx context.Context, c *harness.Cluster, count int, template
 	if ids, err = s.Create(ctx, holder, slices.Repeat([]string{template}, count)...); err != nil {
 		return nil, nil, nil, err
 	}
-	if clients, err = c.HoldGuestDisks(ctx, holder, ids); err != nil {
+	if clients, err = c.HoldVMDisks(ctx, holder, ids); err != nil {
 		return nil, nil, nil, err
 	}
 	return holder, ids, clients, errors.Join(s.AwaitAddressesKnown(ctx), c.AwaitSettled(ctx))
 }
 
-// HangWithGuests returns the time until the front-end responds. It fails if the holder is powered off before guests_after.
-func HangWithGuests(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
-	n, ids, clients, err := GuestsOnHolder(ctx, c, 1, "")
+// HangWithVMs returns the time until the front-end responds. It fails if the holder is powered off before guests_after.
+func HangWithVMs(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+	n, ids, clients, err := VMsOnHolder(ctx, c, 1, "")
 	if err != nil {
 		return harness.Sample{}, err
 	}
@@ -98,7 +98,7 @@ func (s *Estate) TimeSecondStarts(ctx context.Context, ids []int) (first, last t
 			return first, last, err
 		}
 		left = slices.DeleteFunc(left, func(id int) bool {
-			starts, _ := s.GuestStarts(id) // an error shows as a start that is missing
+			starts, _ := s.VMStarts(id) // an error shows as a start that is missing
 			return len(starts) > 1
 		})
 		last = time.Now()
@@ -121,8 +121,8 @@ func (s *Estate) FinishRun(ctx context.Context, lost *lab.Node, ids []int, clien
 	}
 	s.All = nil
 	return harness.Await(ctx, RestartLimit, "the deletion of the virtual machines", func() error {
-		left, err := s.Guests(ctx)
-		if slices.ContainsFunc(left, func(g Guest) bool { return slices.Contains(ids, g.ID) }) {
+		left, err := s.VMs(ctx)
+		if slices.ContainsFunc(left, func(g VM) bool { return slices.Contains(ids, g.ID) }) {
 			return fmt.Errorf("%d are left", len(left))
 		}
 		return err

@@ -16,16 +16,16 @@ import (
 const (
 	ovmfCode      = "/usr/share/OVMF/OVMF_CODE_4M.fd"
 	ovmfVariables = "/usr/share/OVMF/OVMF_VARS_4M.fd"
-	// firstGuestAddress is the last byte of the address of guest 0.
-	firstGuestAddress = 150
+	// firstVMAddress is the last byte of the address of guest 0.
+	firstVMAddress = 150
 )
 
-func guestDirectory(id string) string {
+func vmDirectory(id string) string {
 	return filepath.Join("/var/lib/one/datastores", strconv.Itoa(sharedDatastore), id)
 }
 
 // osXML returns the element OS of the guest's template.
-func (g *guest) osXML() string {
+func (g *storedVM) osXML() string {
 	text := ""
 	if g.Template.get("LAB_UEFI") != "" {
 		text += "<FIRMWARE>" + ovmfCode + "</FIRMWARE>"
@@ -40,7 +40,7 @@ func (g *guest) osXML() string {
 }
 
 // bootOptions returns the options of the order that starts the guest.
-func (g *guest) bootOptions() []string {
+func (g *storedVM) bootOptions() []string {
 	var options []string
 	for _, name := range []string{"LAB_UEFI", "LAB_KERNEL", "LAB_BRIDGE", "LAB_NFS"} {
 		if value := g.Template.get(name); value != "" {
@@ -61,12 +61,12 @@ type bootSetup struct {
 // prepareBoot creates the UEFI variables unless they exist, as OpenNebula's script does.
 func prepareBoot(id string, options []string) (bootSetup, error) {
 	number, err := strconv.Atoi(id)
-	b := bootSetup{memory: 96, kernel: guestKernel, initrd: guestInitrd, address: firstGuestAddress + number}
+	b := bootSetup{memory: 96, kernel: vmKernel, initrd: vmInitrd, address: firstVMAddress + number}
 	b.bridge = "svc0"
 	if _, missing := net.InterfaceByName(b.bridge); missing != nil { // the node is a virtual machine
 		b.bridge = "br0"
 	}
-	dir := guestDirectory(id)
+	dir := vmDirectory(id)
 	for _, option := range options {
 		switch name, value, _ := strings.Cut(option, "="); name {
 		case "LAB_UEFI":
@@ -81,7 +81,7 @@ func prepareBoot(id string, options []string) (bootSetup, error) {
 		case "LAB_BRIDGE":
 			b.devices += fmt.Sprintf("<interface type='bridge'><source bridge='%s'/><model type='virtio'/><rom enabled='no'/></interface>", value)
 		case "LAB_NFS":
-			disk := filepath.Join(guestFolder, strconv.Itoa(sharedDatastore), id, "disk.1")
+			disk := filepath.Join(vmFolder, strconv.Itoa(sharedDatastore), id, "disk.1")
 			b.devices += fmt.Sprintf("<disk type='file' device='disk'><driver name='qemu' type='raw' cache='none'/><source file='%s'/>"+
 				"<target dev='vdc' bus='virtio'/></disk>", disk)
 			if _, missing := os.Stat(disk); errors.Is(missing, fs.ErrNotExist) {
@@ -93,8 +93,8 @@ func prepareBoot(id string, options []string) (bootSetup, error) {
 }
 
 func copyKernel(id string) error {
-	dir := guestDirectory(id)
-	return errors.Join(copyFile(guestKernel, filepath.Join(dir, "kernel")), copyFile(guestInitrd, filepath.Join(dir, "initrd")))
+	dir := vmDirectory(id)
+	return errors.Join(copyFile(vmKernel, filepath.Join(dir, "kernel")), copyFile(vmInitrd, filepath.Join(dir, "initrd")))
 }
 
 func copyFile(from, to string) error {

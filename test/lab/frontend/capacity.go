@@ -21,9 +21,9 @@ import (
 // A host has LAB_MEMORY MiB, or 64 GiB, and 64 processors.
 
 const (
-	guestPool = "one"
-	hostCPU   = 6400 // hundredths of a processor
-	guestCPU  = 10
+	vmPool  = "one"
+	hostCPU = 6400 // hundredths of a processor
+	vmCPU   = 10
 )
 
 // number returns an attribute as a number.
@@ -32,15 +32,15 @@ func (t template) number(name, otherwise string) int {
 	return n
 }
 
-func (g *guest) memory() int { return g.Template.number("MEMORY", "96") }
+func (g *storedVM) memory() int { return g.Template.number("MEMORY", "96") }
 
-func (g *guest) disks() int { return g.Template.number("LAB_DISKS", "1") }
+func (g *storedVM) disks() int { return g.Template.number("LAB_DISKS", "1") }
 
 // templates returns TEMPLATE and USER_TEMPLATE.
-func (g *guest) templates() string {
+func (g *storedVM) templates() string {
 	devices := ""
 	for id := range g.disks() {
-		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>RBD</DISK_TYPE><POOL_NAME>%s</POOL_NAME><TM_MAD>ceph</TM_MAD><TYPE>fs</TYPE></DISK>", id, guestPool)
+		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>RBD</DISK_TYPE><POOL_NAME>%s</POOL_NAME><TM_MAD>ceph</TM_MAD><TYPE>fs</TYPE></DISK>", id, vmPool)
 	}
 	if g.Template.get("LAB_NFS") != "" {
 		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>FILE</DISK_TYPE><TM_MAD>shared</TM_MAD><TYPE>FILE</TYPE></DISK>", g.disks())
@@ -56,7 +56,7 @@ func (g *guest) templates() string {
 
 // memoryOf returns how many MiB a host has, and how many its guests use. It needs c.mu.
 func (c *cloud) memoryOf(h *host) (all, used int) {
-	for _, g := range c.guests {
+	for _, g := range c.vms {
 		if g.needs(h) {
 			used += g.memory()
 		}
@@ -79,7 +79,7 @@ func (c *cloud) groups() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	members := map[string][]string{}
-	for _, g := range c.guests {
+	for _, g := range c.vms {
 		if name := g.Template.get("APART"); name != "" {
 			members[name] = append(members[name], strconv.Itoa(g.ID))
 		}
@@ -91,12 +91,12 @@ func (c *cloud) groups() string {
 	return "<VM_GROUP_POOL>" + text + "</VM_GROUP_POOL>"
 }
 
-// migrateGuest moves a guest to the host that the caller names. As in OpenNebula, that may be disabled or dead, but
+// migrateVM moves a guest to the host that the caller names. As in OpenNebula, that may be disabled or dead, but
 // not offline, and only its capacity is checked.
-func (c *cloud) migrateGuest(call methodCall) (any, error) {
+func (c *cloud) migrateVM(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g, err := c.guest(call, 1)
+	g, err := c.vmOf(call, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -118,12 +118,12 @@ func (c *cloud) migrateGuest(call methodCall) (any, error) {
 	return g.ID, nil
 }
 
-// forceGuest is no call of OpenNebula. It puts a guest into an LCM state without a driver, as a failover leaves
+// forceVM is no call of OpenNebula. It puts a guest into an LCM state without a driver, as a failover leaves
 // it. With a host, it first adds a record for that. With state 0 the guest has ended, and its host has reported it.
-func (c *cloud) forceGuest(call methodCall) (any, error) {
+func (c *cloud) forceVM(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g, err := c.guest(call, 1)
+	g, err := c.vmOf(call, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -138,24 +138,24 @@ func (c *cloud) forceGuest(call methodCall) (any, error) {
 		g.here().Action, g.here().RunEnd = actionMonitor, g.changed.Unix()
 	}
 	g.forced = true
-	c.storeGuest(g)
+	c.storeVM(g)
 	return g.ID, nil
 }
 
 // endOff are the forced states whose end leaves a guest off.
 var endOff = []int{18, 27, 33, 34, 51, 52, 53, 63, 65, 70}
 
-// recoverForced ends an operation that only forceGuest begins. It needs c.mu.
-func (c *cloud) recoverForced(g *guest, how int) {
+// recoverForced ends an operation that only forceVM begins. It needs c.mu.
+func (c *cloud) recoverForced(g *storedVM, how int) {
 	const shutdownPoweroff, failure = 18, 0
 	switch {
 	case g.LCM == lcmRunning:
 	case g.LCM == lcmMigrate && how == failure:
 		g.Places = append(g.Places, g.Places[len(g.Places)-2])
-		c.setGuest(g, lcmRunning)
+		c.setVM(g, lcmRunning)
 	case slices.Contains(endOff, g.LCM) && (g.LCM != shutdownPoweroff || how != failure):
-		c.setGuest(g, lcmInit)
+		c.setVM(g, lcmInit)
 	default:
-		c.setGuest(g, lcmRunning)
+		c.setVM(g, lcmRunning)
 	}
 }

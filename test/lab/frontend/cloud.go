@@ -21,12 +21,12 @@ type cloud struct {
 	ask  func(ctx context.Context, host, order string) ([]int, error) // reachHost
 	busy func(time.Duration)                                          // useProcessor
 
-	mu     sync.Mutex
-	hosts  []*host
-	guests []*guest
-	hooks  []*hook
-	crowd  crowd
-	queue  []*action // of the drivers for virtual machines, in the order of their arrival
+	mu    sync.Mutex
+	hosts []*host
+	vms   []*storedVM
+	hooks []*hook
+	crowd crowd
+	queue []*action // of the drivers for virtual machines, in the order of their arrival
 }
 
 // monitorInterval is far below OpenNebula's, so that tests are short. Hooks know it as
@@ -38,7 +38,7 @@ func openCloud(ctx context.Context, db *records, log string) (*cloud, error) {
 	c := &cloud{db: db, log: log, ask: reachHost, busy: useProcessor}
 	var errs [3]error
 	c.hosts, errs[0] = load[host](db, "host")
-	c.guests, errs[1] = load[guest](db, "guest")
+	c.vms, errs[1] = load[storedVM](db, "guest")
 	c.hooks, errs[2] = load[hook](db, "hook")
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (c *cloud) run() {
 		}
 		c.mu.Lock()
 		c.monitorHosts()
-		c.placeGuests()
+		c.placeVMs()
 		c.mu.Unlock()
 	}
 }

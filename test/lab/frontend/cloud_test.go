@@ -142,7 +142,7 @@ func (s *site) is(id, state, lcm int, host string) {
 	}
 }
 
-func TestGuestsOfALostHost(t *testing.T) {
+func TestVMsOfALostHost(t *testing.T) {
 	inSite(t, []string{"a", "b"}, func(s *site) {
 		s.call("one.vm.allocate", `NAME = "web"`, true)
 		if got := s.call("one.vm.deploy", 0, 0, false, -1, ""); got != "0" {
@@ -247,8 +247,8 @@ func TestRecover(t *testing.T) {
 	})
 }
 
-// TestGuestThatIsOff checks that only OpenNebula's most dangerous recovery is possible with it.
-func TestGuestThatIsOff(t *testing.T) {
+// TestVMThatIsOff checks that only OpenNebula's most dangerous recovery is possible with it.
+func TestVMThatIsOff(t *testing.T) {
 	inSite(t, []string{"a"}, func(s *site) {
 		s.call("one.vm.allocate", "NAME = web", false)
 		time.Sleep(monitorInterval)
@@ -270,7 +270,7 @@ func TestGuestThatIsOff(t *testing.T) {
 func TestHostsOfAMigration(t *testing.T) {
 	a, b := &host{ID: 0}, &host{ID: 1}
 	for lcm, both := range map[int]bool{lcmSaveMigrate: true, lcmPrologMigrate: false, lcmRunning: false} {
-		g := &guest{State: stateActive, LCM: lcm, Places: []place{{Host: a.ID}, {Host: b.ID}}}
+		g := &storedVM{State: stateActive, LCM: lcm, Places: []place{{Host: a.ID}, {Host: b.ID}}}
 		if !g.needs(b) || g.needs(a) != both {
 			t.Errorf("LCM state %d: listed on the first host: %v, on the second: %v", lcm, g.needs(a), g.needs(b))
 		}

@@ -75,15 +75,15 @@ func (c crowd) hostList() string {
 
 func (c crowd) vmXML(number, size int) string {
 	host := number % c.hosts
-	g := guest{
+	g := storedVM{
 		ID: firstCrowdID + number, Name: fmt.Sprint("crowd-vm", number), State: stateActive, LCM: lcmRunning,
 		Places: []place{{Host: firstCrowdID + host, Name: fmt.Sprint("crowd", host), Datastore: sharedDatastore, Start: 1, Run: 1}},
 	}
 	return padded(strings.Replace(g.xml(0), "CLUSTER_ID = 0", "CLUSTER_ID = 1", 1), size)
 }
 
-// extendedGuestList responds to one.vmpool.infoextended.
-func (c *cloud) extendedGuestList(call methodCall) string {
+// extendedVMList responds to one.vmpool.infoextended.
+func (c *cloud) extendedVMList(call methodCall) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.page(call, c.crowd.vms, crowdVMBytes)
@@ -92,8 +92,8 @@ func (c *cloud) extendedGuestList(call methodCall) string {
 // page returns the guests and some VMs of the crowd. As in OpenNebula, each VM has only the last record of its history, and
 // an end below -1 is the size of a page whose offset is the start. It needs c.mu.
 func (c *cloud) page(call methodCall, others, size int) string {
-	var listed []*guest
-	for _, g := range c.guests {
+	var listed []*storedVM
+	for _, g := range c.vms {
 		if g.State != stateDone {
 			listed = append(listed, g)
 		}

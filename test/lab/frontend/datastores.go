@@ -18,7 +18,7 @@ var datastores = fmt.Sprintf("<DATASTORE_POOL>"+
 	"<DATASTORE><ID>%d</ID><NAME>ceph_system</NAME><TM_MAD><![CDATA[ceph]]></TM_MAD><TYPE>1</TYPE><STATE>0</STATE>"+
 	"<TEMPLATE><SHARED><![CDATA[YES]]></SHARED><POOL_NAME><![CDATA[%s]]></POOL_NAME>"+
 	"<CEPH_USER><![CDATA[libvirt]]></CEPH_USER><BRIDGE_LIST><![CDATA[192.0.2.1 192.0.2.2]]></BRIDGE_LIST></TEMPLATE></DATASTORE>"+
-	"</DATASTORE_POOL>", localDatastore, sharedDatastore, guestPool)
+	"</DATASTORE_POOL>", localDatastore, sharedDatastore, vmPool)
 
 // datastoreOf returns the datastore of a manual deployment. If the call names none, oned takes the system
 // datastore with the lowest ID, even a disabled one.

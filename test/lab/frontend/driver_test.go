@@ -15,7 +15,7 @@ import (
 func (s *site) deploy(template string) {
 	s.t.Helper()
 	s.call("one.vm.allocate", template, true)
-	s.call("one.vm.deploy", len(s.guests)-1, 0, false, sharedDatastore, "")
+	s.call("one.vm.deploy", len(s.vms)-1, 0, false, sharedDatastore, "")
 	synctest.Wait()
 }
 
@@ -80,7 +80,7 @@ func TestManualDeploymentTakesTheDisabledLocalDatastore(t *testing.T) {
 	})
 }
 
-func TestGuestOutlivesItsShutdownAfterAReportWithoutDeployID(t *testing.T) {
+func TestVMOutlivesItsShutdownAfterAReportWithoutDeployID(t *testing.T) {
 	inSite(t, []string{"a"}, func(s *site) {
 		s.deploy("")
 		s.deploy("")

@@ -39,7 +39,7 @@ type host struct {
 func (c *cloud) hostXML(h *host, monitoring string) string {
 	var ids strings.Builder
 	running := 0
-	for _, g := range c.guests {
+	for _, g := range c.vms {
 		if g.needs(h) {
 			fmt.Fprintf(&ids, "<ID>%d</ID>", g.ID)
 			running++

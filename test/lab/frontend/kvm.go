@@ -24,8 +24,8 @@ const (
 	listLimit = time.Second
 	// orderLimit bounds every other order.
 	orderLimit = 30 * time.Second
-	// guestFolder is shared by all nodes and survives them. It has a file for each guest.
-	guestFolder = "/srv/shared/guests"
+	// vmFolder is shared by all nodes and survives them. It has a file for each guest.
+	vmFolder = "/srv/shared/guests"
 
 	// Locks of an open file, which the syscall package does not name.
 	getLock = 36
@@ -119,13 +119,13 @@ func serveHost(ctx context.Context) error {
 // newHypervisor returns what starts a guest on this node: libvirt if the lab has a kernel for guests, and otherwise
 // a process that stands for one.
 func newHypervisor(ctx context.Context) (start func(id string, options []string) error, err error) {
-	if hasRealGuests() {
+	if hasRealVMs() {
 		return startDomain, errors.Join(installDeployScript(), startLibvirt(ctx))
 	}
 	if err := installVirsh(); err != nil {
 		return nil, fmt.Errorf("install virsh: %w", err)
 	}
-	return startGuest, nil
+	return startVM, nil
 }
 
 // kvmHost is the node on which this program takes orders.
@@ -146,7 +146,7 @@ func (h *kvmHost) obey(words []string) string {
 			return "error no monitoring agent runs"
 		}
 	}
-	running := guestsHere()
+	running := vmsHere()
 	if len(words) >= 2 {
 		id, err := strconv.Atoi(words[1])
 		if err != nil {
@@ -160,15 +160,15 @@ func (h *kvmHost) obey(words []string) string {
 			err = h.start(words[1], words[2:])
 		case words[0] == "prolog":
 			err = copyKernel(words[1])
-		case words[0] == "stop" && runs && hasRealGuests():
+		case words[0] == "stop" && runs && hasRealVMs():
 			err = runVirsh("destroy", "one-"+words[1])
 		case words[0] == "stop" && runs:
-			err = stopGuest(words[1], pid)
+			err = stopVM(words[1], pid)
 		}
 		if err != nil {
 			return "error " + strings.ReplaceAll(err.Error(), "\n", " ")
 		}
-		running = guestsHere()
+		running = vmsHere()
 	}
 	answer := "ok"
 	for id := range running {
@@ -177,8 +177,8 @@ func (h *kvmHost) obey(words []string) string {
 	return answer
 }
 
-// guestsHere returns the processes of the guests on this node.
-func guestsHere() map[int]int {
+// vmsHere returns the processes of the guests on this node.
+func vmsHere() map[int]int {
 	found := map[int]int{}
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range lines {
@@ -201,8 +201,8 @@ func guestsHere() map[int]int {
 // statusFolder is where libvirt keeps a file for each domain that runs.
 const statusFolder = "/run/libvirt/qemu"
 
-// startGuest starts the process of a guest, and returns when it has its file.
-func startGuest(id string, _ []string) error {
+// startVM starts the process of a guest, and returns when it has its file.
+func startVM(id string, _ []string) error {
 	cmd := exec.Command(os.Args[0], "guest", id)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	ready, err := cmd.StdoutPipe()
@@ -217,19 +217,19 @@ func startGuest(id string, _ []string) error {
 	err = errors.Join(err, os.MkdirAll(statusFolder, 0o755), os.WriteFile(status, nil, 0o600))
 	go func() {
 		_ = cmd.Wait() // a guest ends by a kill
-		if number, _ := strconv.Atoi(id); guestsHere()[number] == 0 {
+		if number, _ := strconv.Atoi(id); vmsHere()[number] == 0 {
 			_ = os.Remove(status)
 		}
 	}()
 	return err
 }
 
-// stopGuest kills the guest and waits until its file is free.
-func stopGuest(id string, pid int) error {
+// stopVM kills the guest and waits until its file is free.
+func stopVM(id string, pid int) error {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		return err
 	}
-	disk, err := os.OpenFile(filepath.Join(guestFolder, id), os.O_RDWR, 0)
+	disk, err := os.OpenFile(filepath.Join(vmFolder, id), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
@@ -244,9 +244,9 @@ func stopGuest(id string, pid int) error {
 	return errors.New("the guest is killed and does not end")
 }
 
-// runGuest is "keepone-frontend guest ID": a virtual machine. It adds the node's name to the guest's
+// runVM is "keepone-frontend guest ID": a virtual machine. It adds the node's name to the guest's
 // file, and keeps the file locked while it runs. A second copy adds the word "twice".
-func runGuest(ctx context.Context, folder, id string, ready io.Writer) error {
+func runVM(ctx context.Context, folder, id string, ready io.Writer) error {
 	node, err := os.Hostname()
 	if err != nil {
 		return fmt.Errorf("run guest: %w", err)

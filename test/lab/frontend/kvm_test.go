@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 )
 
-// TestGuestTwice checks that a second copy of a running guest leaves a trace, and a later one does
+// TestVMTwice checks that a second copy of a running guest leaves a trace, and a later one does
 // not.
-func TestGuestTwice(t *testing.T) {
+func TestVMTwice(t *testing.T) {
 	folder := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		for _, copies := range []int{2, 1} {
@@ -21,7 +21,7 @@ func TestGuestTwice(t *testing.T) {
 			var work sync.WaitGroup
 			for range copies {
 				work.Go(func() {
-					if err := runGuest(ctx, folder, "7", &bytes.Buffer{}); err != nil {
+					if err := runVM(ctx, folder, "7", &bytes.Buffer{}); err != nil {
 						t.Error(err)
 					}
 				})

@@ -55,7 +55,7 @@ func virsh(command string, running []int, out io.Writer) error {
 			fmt.Fprintf(out, "<domain type='kvm' id='%d'>\n  <name>one-%d</name>\n</domain>\n\n", id+1, id)
 		}
 	case (strings.Contains(command, "shutdown") || strings.Contains(command, "destroy")) && len(asked) == 1:
-		return stopGuest(strconv.Itoa(asked[0]), guestsHere()[asked[0]])
+		return stopVM(strconv.Itoa(asked[0]), vmsHere()[asked[0]])
 	default:
 		return fmt.Errorf("unknown command %q", command)
 	}
@@ -66,7 +66,7 @@ func virsh(command string, running []int, out io.Writer) error {
 // neither users nor SSH. There it takes `runuser -u oneadmin -- ssh … HOST 'virsh …'`.
 func runAs(ctx context.Context, name string, args []string) error {
 	if filepath.Base(name) == "virsh" {
-		return virsh(strings.Join(args, " "), slices.Sorted(maps.Keys(guestsHere())), os.Stdout)
+		return virsh(strings.Join(args, " "), slices.Sorted(maps.Keys(vmsHere())), os.Stdout)
 	}
 	if err := readSSHConfig(ctx, sshConfig); err != nil {
 		return err

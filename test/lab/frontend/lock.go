@@ -14,7 +14,7 @@ const (
 var adminActions = map[string]bool{"deploy": true, "migrate": true, "recover": true, "resched": true, "unresched": true}
 
 // checkLock refuses an action that the guest's lock forbids. A lock also binds oneadmin.
-func (g *guest) checkLock(action string) error {
+func (g *storedVM) checkLock(action string) error {
 	permission := "MANAGE"
 	if adminActions[action] {
 		permission = "ADMIN"
@@ -25,18 +25,18 @@ func (g *guest) checkLock(action string) error {
 	return refusal{codeDenied, -1, fmt.Sprintf("User [0] : Not authorized to perform %s VM [%d].", permission, g.ID)}
 }
 
-func (g *guest) lockXML() string {
+func (g *storedVM) lockXML() string {
 	if g.Lock == 0 {
 		return ""
 	}
 	return fmt.Sprintf("<LOCK><LOCKED>%d</LOCKED></LOCK>", g.Lock)
 }
 
-// lockGuest sets or replaces the lock of a guest. With its last argument it fails if there is one.
-func (c *cloud) lockGuest(call methodCall) (any, error) {
+// lockVM sets or replaces the lock of a guest. With its last argument it fails if there is one.
+func (c *cloud) lockVM(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g, err := c.guest(call, 1)
+	g, err := c.vmOf(call, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -55,10 +55,10 @@ func (c *cloud) lockGuest(call methodCall) (any, error) {
 	return g.ID, nil
 }
 
-func (c *cloud) unlockGuest(call methodCall) (any, error) {
+func (c *cloud) unlockVM(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g, err := c.guest(call, 1)
+	g, err := c.vmOf(call, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (c *cloud) unlockGuest(call methodCall) (any, error) {
 }
 
 // setLock stores a lock, and does not disturb a step that is under way. It needs c.mu.
-func (c *cloud) setLock(g *guest, level int) {
+func (c *cloud) setLock(g *storedVM, level int) {
 	c.logf("VM %d: lock %d", g.ID, level)
 	g.Lock = level
 	c.store("guest", g.ID, g)

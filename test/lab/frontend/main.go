@@ -56,7 +56,7 @@ func run(ctx context.Context, args []string) error {
 	case len(args) == 1 && args[0] == "kvm":
 		return serveHost(ctx)
 	case len(args) == 2 && args[0] == "guest":
-		return runGuest(ctx, guestFolder, args[1], os.Stdout)
+		return runVM(ctx, vmFolder, args[1], os.Stdout)
 	case len(args) == 1 && args[0] == "host-error":
 		return hostErrorHook(ctx, os.Stdin, os.Stdout)
 	case len(args) == 3 && args[0] == "say":

@@ -67,7 +67,7 @@ func (c *cloud) askAgent(h *host, order string) {
 		case c.ctx.Err() != nil, h.State == hostOffline, order == orderStopAgent:
 		case err == nil:
 			c.hostReported(h, order == orderStartAgent)
-			c.compareGuests(h, asked, running, order == orderStartAgent)
+			c.compareVMs(h, asked, running, order == orderStartAgent)
 		case order == orderStartAgent:
 			c.hostFailed(h, err)
 		case h.isSilent():
@@ -84,10 +84,10 @@ func (c *cloud) hostFailed(h *host, err error) {
 		return
 	}
 	h.Error = fmt.Sprintf("Error monitoring Host %s (%d): %v", h.Name, h.ID, err)
-	for _, g := range c.guests {
+	for _, g := range c.vms {
 		if g.on(h) && g.LCM == lcmRunning {
 			g.Resched = false
-			c.setGuest(g, lcmUnknown)
+			c.setVM(g, lcmUnknown)
 		}
 	}
 	if h.State != hostDisabled {
@@ -122,11 +122,11 @@ func (c *cloud) hostReported(h *host, isNewAgent bool) {
 	}
 }
 
-// compareGuests corrects the states of a host's virtual machines by those that run there. The first report of an agent
+// compareVMs corrects the states of a host's virtual machines by those that run there. The first report of an agent
 // is a complete list, and takes effect without a delay.
-func (c *cloud) compareGuests(h *host, asked time.Time, running []int, isNewAgent bool) {
+func (c *cloud) compareVMs(h *host, asked time.Time, running []int, isNewAgent bool) {
 	now := time.Now()
-	for _, g := range c.guests {
+	for _, g := range c.vms {
 		if !g.on(h) {
 			continue
 		}
@@ -145,20 +145,20 @@ func (c *cloud) compareGuests(h *host, asked time.Time, running []int, isNewAgen
 		isOverdue := now.Sub(g.missing) >= g.Template.duration("LAB_NOTICE", noticeDelay)
 		switch {
 		case runs && countsAsDown:
-			c.setGuest(g, lcmRunning)
+			c.setVM(g, lcmRunning)
 		case !runs && (isNewAgent || isOverdue):
-			c.guestEnded(g)
+			c.vmEnded(g)
 		}
 	}
 }
 
-// guestEnded handles a guest that its host does not run.
-func (c *cloud) guestEnded(g *guest) {
+// vmEnded handles a guest that its host does not run.
+func (c *cloud) vmEnded(g *storedVM) {
 	switch g.LCM {
 	case lcmUnknown, lcmRunning:
 		g.Resched = false
 		g.here().Action, g.here().RunEnd = actionMonitor, time.Now().Unix()
-		c.setGuest(g, lcmInit)
+		c.setVM(g, lcmInit)
 	case lcmShutdown, lcmShutdownPoweroff:
 		c.endStep(g, nil)
 	}
@@ -168,9 +168,9 @@ func (c *cloud) guestEnded(g *guest) {
 func (c *cloud) measure(h *host) template {
 	memory, usedMemory := c.memoryOf(h)
 	usedCPU := h.Template.number("LAB_USED_CPU", "0")
-	for _, g := range c.guests {
+	for _, g := range c.vms {
 		if g.needs(h) {
-			usedCPU += guestCPU
+			usedCPU += vmCPU
 		}
 	}
 	return template{

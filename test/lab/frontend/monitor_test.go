@@ -78,7 +78,7 @@ func TestHostThatDoesNotRespondAfterEnableIsInError(t *testing.T) {
 	})
 }
 
-func TestOfflineHostHasNoValuesAndTakesNoGuest(t *testing.T) {
+func TestOfflineHostHasNoValuesAndTakesNoVM(t *testing.T) {
 	inSite(t, []string{"a"}, func(s *site) {
 		s.call("one.host.status", 0, 2)
 		time.Sleep(2 * hostSilence)
@@ -91,7 +91,7 @@ func TestOfflineHostHasNoValuesAndTakesNoGuest(t *testing.T) {
 	})
 }
 
-func TestEndedGuestIsNoticedLate(t *testing.T) {
+func TestEndedVMIsNoticedLate(t *testing.T) {
 	inSlowSite(t, func(s *site) {
 		_, _ = s.obey(t.Context(), "a", "stop 0")
 		time.Sleep(noticeDelay - monitorInterval)

@@ -15,10 +15,10 @@ import (
 // Real guests. As OpenNebula's driver, the host writes a deployment file, and gives it to virsh.
 
 const (
-	// The lab puts these files beside guestFolder.
-	guestKernel = "/srv/shared/guest/vmlinuz"
-	guestInitrd = "/srv/shared/guest/initrd"
-	guestKey    = "/srv/shared/guest/key" // of Ceph's client.libvirt
+	// The lab puts these files beside vmFolder.
+	vmKernel = "/srv/shared/guest/vmlinuz"
+	vmInitrd = "/srv/shared/guest/initrd"
+	vmKey    = "/srv/shared/guest/key" // of Ceph's client.libvirt
 
 	// qemuName begins the third word of a guest's command line.
 	qemuName   = "guest=one-"
@@ -38,8 +38,8 @@ stdio_handler = "file"
 max_core = 0
 `
 
-func hasRealGuests() bool {
-	_, err := os.Stat(guestKernel)
+func hasRealVMs() bool {
+	_, err := os.Stat(vmKernel)
 	return err == nil
 }
 
@@ -68,7 +68,7 @@ func startLibvirt(ctx context.Context) error {
 	var err error
 	for range 100 {
 		if err = runVirsh("secret-define", "/run/secret.xml"); err == nil {
-			return errors.Join(runVirsh("secret-set-value", secretUUID, "--file", guestKey), runVirsh("domcapabilities", "--virttype", "qemu", "--arch", "x86_64"))
+			return errors.Join(runVirsh("secret-set-value", secretUUID, "--file", vmKey), runVirsh("domcapabilities", "--virttype", "qemu", "--arch", "x86_64"))
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -84,7 +84,7 @@ const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'
 <devices><interface type='bridge'><source bridge='%[11]s'/><mac address='02:00:0a:4d:00:%02[9]x'/><model type='virtio'/><rom enabled='no'/></interface>
 %[10]s<controller type='usb' model='none'/><memballoon model='none'/>
 <disk type='network' device='disk'><driver name='qemu' type='raw' cache='none'/><target dev='vda' bus='virtio'/>
-<source protocol='rbd' name='` + guestPool + `/one-sys-%[1]s-0'><config file='/etc/ceph/ceph.conf'/></source>
+<source protocol='rbd' name='` + vmPool + `/one-sys-%[1]s-0'><config file='/etc/ceph/ceph.conf'/></source>
 <auth username='libvirt'><secret type='ceph' uuid='` + secretUUID + `'/></auth></disk>
 <disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='%[3]s/%[1]s.context'/><target dev='vdb' bus='virtio'/><readonly/></disk>
 <interface type='udp'><source address='10.77.0.254' port='2636'><local address='0.0.0.0' port='2%04[1]s'/></source>
@@ -105,13 +105,13 @@ func installDeployScript() error {
 	return os.WriteFile(deployScriptPath, []byte(deployScript), 0o755)
 }
 
-// startDomain starts a guest with libvirt, and adds the node's name to the guest's file as runGuest does.
+// startDomain starts a guest with libvirt, and adds the node's name to the guest's file as runVM does.
 func startDomain(id string, options []string) error {
 	node, err := os.Hostname()
 	if err != nil {
 		return err
 	}
-	context, err := os.OpenFile(filepath.Join(guestFolder, id+".context"), os.O_CREATE|os.O_RDWR, 0o644)
+	context, err := os.OpenFile(filepath.Join(vmFolder, id+".context"), os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return err
 	}
@@ -128,15 +128,15 @@ func startDomain(id string, options []string) error {
 		return err
 	}
 	file := filepath.Join("/run", "deployment."+id)
-	text := fmt.Appendf(nil, deployment, id, node, guestFolder, b.memory, b.features, b.firmware, b.kernel, b.initrd, b.address, b.devices, b.bridge)
+	text := fmt.Appendf(nil, deployment, id, node, vmFolder, b.memory, b.features, b.firmware, b.kernel, b.initrd, b.address, b.devices, b.bridge)
 	if err := os.WriteFile(file, text, 0o644); err != nil {
 		return err
 	}
-	hold := filepath.Join(guestFolder, id+".hold-"+node)
+	hold := filepath.Join(vmFolder, id+".hold-"+node)
 	if out, err := exec.Command("/bin/sh", deployScriptPath, file, hold).CombinedOutput(); err != nil {
 		return fmt.Errorf("deploy: %w: %s", err, strings.TrimSpace(string(out)))
 	}
-	starts, err := os.OpenFile(filepath.Join(guestFolder, id), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	starts, err := os.OpenFile(filepath.Join(vmFolder, id), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}

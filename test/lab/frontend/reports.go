@@ -58,7 +58,7 @@ func (c *cloud) report(message string) error {
 	missing := strings.Contains(string(payload), "SYNC_STATE=yes\nMISSING_STATE=UNKNOWN")
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, g := range c.guests {
+	for _, g := range c.vms {
 		if len(g.Places) == 0 || g.here().Host != host {
 			continue
 		}
@@ -67,10 +67,10 @@ func (c *cloud) report(message string) error {
 		}
 		switch {
 		case states[g.ID] == "RUNNING" && g.State == statePoweroff:
-			c.setGuest(g, lcmRunning)
+			c.setVM(g, lcmRunning)
 		case g.LCM == lcmRunning && (states[g.ID] == "FAILURE" || (states[g.ID] == "" && missing)):
 			g.Resched = false
-			c.setGuest(g, lcmUnknown)
+			c.setVM(g, lcmUnknown)
 		}
 	}
 	return nil

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// placeGuests gives a host to each guest that waits for one. It needs c.mu.
-func (c *cloud) placeGuests() {
-	for _, g := range c.guests {
+// placeVMs gives a host to each guest that waits for one. It needs c.mu.
+func (c *cloud) placeVMs() {
+	for _, g := range c.vms {
 		waits := g.State == statePending || g.Resched
 		if !waits || g.checkLock("deploy") != nil {
 			continue
@@ -26,7 +26,7 @@ func (c *cloud) placeGuests() {
 
 // leastBusy returns the monitored host with the fewest guests that meets the guest's requirement, but not the guest's
 // own. It returns nil if there is none.
-func (c *cloud) leastBusy(g *guest) *host {
+func (c *cloud) leastBusy(g *storedVM) *host {
 	var found *host
 	fewest := 0
 	for _, h := range c.hosts {
@@ -34,7 +34,7 @@ func (c *cloud) leastBusy(g *guest) *host {
 			continue
 		}
 		count := 0
-		for _, other := range c.guests {
+		for _, other := range c.vms {
 			if other.on(h) {
 				count++
 			}

@@ -11,7 +11,7 @@ import (
 
 // step is what OpenNebula does in a state that passes, and the states that follow.
 type step struct {
-	do           func(c *cloud, g guest) error
+	do           func(c *cloud, g storedVM) error
 	done, failed int
 }
 
@@ -32,7 +32,7 @@ var steps = map[int]step{
 }
 
 // prolog is the only step that copies a kernel from the files datastore.
-func prolog(c *cloud, g guest) error {
+func prolog(c *cloud, g storedVM) error {
 	if g.Template.get("LAB_KERNEL") != "" {
 		if err := c.drive(g.here().Host, fmt.Sprintf("prolog %d", g.ID)); err != nil {
 			return err
@@ -41,7 +41,7 @@ func prolog(c *cloud, g guest) error {
 	return copyDisks(c, g)
 }
 
-func copyDisks(c *cloud, g guest) error { return c.sleep(g.Copy) }
+func copyDisks(c *cloud, g storedVM) error { return c.sleep(g.Copy) }
 
 // sleep returns an error if the front-end stops before the time has passed.
 func (c *cloud) sleep(d time.Duration) error {
@@ -58,7 +58,7 @@ const folderScript = 20 * time.Millisecond
 
 // moveDisks runs a script for each disk and one for the folder, even if nothing is to be moved. The script for a disk
 // exits early, and gets a tenth of the time.
-func moveDisks(c *cloud, g guest) error {
+func moveDisks(c *cloud, g storedVM) error {
 	c.mu.Lock()
 	script := c.hosts[g.here().Host].Template.duration("LAB_PROLOG", folderScript)
 	c.mu.Unlock()
@@ -66,7 +66,7 @@ func moveDisks(c *cloud, g guest) error {
 	return copyDisks(c, g)
 }
 
-func start(c *cloud, g guest) error {
+func start(c *cloud, g storedVM) error {
 	err := c.drive(g.here().Host, strings.Join(append([]string{"start", strconv.Itoa(g.ID)}, g.bootOptions()...), " "))
 	// After the end of its ssh, OpenNebula's driver dies of a broken pipe in about half of all cases.
 	if errors.Is(err, errLoginEnded) && g.ID%2 == 0 {
@@ -79,7 +79,7 @@ func start(c *cloud, g guest) error {
 var errNoResponse = errors.New("the driver has ended without a response")
 
 // shutDown waits for LAB_SHUTDOWN of the guest's template, which is the time that its system needs to halt.
-func shutDown(c *cloud, g guest) error {
+func shutDown(c *cloud, g storedVM) error {
 	if g.Unnamed { // libvirt knows no such domain, which the driver takes for success
 		return nil
 	}
@@ -90,12 +90,12 @@ func shutDown(c *cloud, g guest) error {
 }
 
 // save ends the guest on the host that it leaves.
-func save(c *cloud, g guest) error {
+func save(c *cloud, g storedVM) error {
 	return c.drive(g.Places[len(g.Places)-2].Host, fmt.Sprintf("stop %d", g.ID))
 }
 
 // carryOut does the step of the guest's state. It needs c.mu.
-func (c *cloud) carryOut(g *guest) {
+func (c *cloud) carryOut(g *storedVM) {
 	copied, turn := *g, g.turn
 	copied.Places = slices.Clone(g.Places)
 	c.work.Go(func() {
@@ -110,10 +110,10 @@ func (c *cloud) carryOut(g *guest) {
 }
 
 // endStep sets the state that follows. It needs c.mu.
-func (c *cloud) endStep(g *guest, err error) {
+func (c *cloud) endStep(g *storedVM, err error) {
 	was := steps[g.LCM]
 	if err == nil {
-		c.setGuest(g, was.done)
+		c.setVM(g, was.done)
 		return
 	}
 	c.logf("VM %d: %v", g.ID, err)
@@ -123,11 +123,11 @@ func (c *cloud) endStep(g *guest, err error) {
 	if g.LCM == lcmSaveMigrate { // still on the host that it was to leave
 		g.Places = append(g.Places, g.Places[len(g.Places)-2])
 	}
-	c.setGuest(g, was.failed)
+	c.setVM(g, was.failed)
 }
 
 // place begins the deployment or the migration of a guest. It needs c.mu.
-func (c *cloud) place(g *guest, h *host, datastore int) {
+func (c *cloud) place(g *storedVM, h *host, datastore int) {
 	lcm := lcmProlog
 	now := time.Now().Unix()
 	if g.State == stateActive || g.State == statePoweroff {
@@ -144,7 +144,7 @@ func (c *cloud) place(g *guest, h *host, datastore int) {
 	}
 	g.Places = append(g.Places, next)
 	h.quietSince = time.Now() // its list of guests has changed, see storeHost
-	c.setGuest(g, lcm)
+	c.setVM(g, lcm)
 }
 
 // target returns the host to which a call sends a guest. It needs c.mu.
@@ -156,11 +156,11 @@ func (c *cloud) target(call methodCall, i int) (*host, error) {
 	return h, err
 }
 
-// deployGuest places a guest on the host that the operator names.
-func (c *cloud) deployGuest(call methodCall) (any, error) {
+// deployVM places a guest on the host that the operator names.
+func (c *cloud) deployVM(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g, err := c.guest(call, 1)
+	g, err := c.vmOf(call, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -182,16 +182,16 @@ func (c *cloud) deployGuest(call methodCall) (any, error) {
 	return g.ID, nil
 }
 
-func wrongState(action string, g *guest) error {
+func wrongState(action string, g *storedVM) error {
 	return refusal{codeAction, g.ID, fmt.Sprintf("Error performing action %q: This action is not available for state %d, LCM state %d", action, g.State, g.LCM)}
 }
 
-// actOnGuest knows the actions resched, unresched, hold, poweroff, poweroff-hard, resume, terminate and
+// actOnVM knows the actions resched, unresched, hold, poweroff, poweroff-hard, resume, terminate and
 // terminate-hard.
-func (c *cloud) actOnGuest(call methodCall) (any, error) {
+func (c *cloud) actOnVM(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g, err := c.guest(call, 2)
+	g, err := c.vmOf(call, 2)
 	if err != nil {
 		return nil, err
 	}
@@ -211,21 +211,21 @@ func (c *cloud) actOnGuest(call methodCall) (any, error) {
 			return nil, wrongState(action, g)
 		}
 		g.State = stateHold
-		c.storeGuest(g)
+		c.storeVM(g)
 	case "poweroff", "poweroff-hard":
 		if g.LCM != lcmRunning && g.LCM != lcmUnknown {
 			return nil, wrongState(action, g)
 		}
 		g.here().Action = map[string]int{"poweroff": actionPoweroff, "poweroff-hard": actionPoweroffHard}[action]
-		c.setGuest(g, lcmShutdownPoweroff)
+		c.setVM(g, lcmShutdownPoweroff)
 	case "terminate", "terminate-hard":
 		return g.ID, c.terminate(g, action)
 	case "resume":
 		switch {
 		case g.State == statePoweroff:
-			c.setGuest(g, lcmBootPoweroff)
+			c.setVM(g, lcmBootPoweroff)
 		case g.LCM == lcmUnknown:
-			c.setGuest(g, lcmBootUnknown)
+			c.setVM(g, lcmBootUnknown)
 		default:
 			return nil, wrongState(action, g)
 		}
@@ -236,26 +236,26 @@ func (c *cloud) actOnGuest(call methodCall) (any, error) {
 }
 
 // terminate begins the deletion of a guest. It needs c.mu.
-func (c *cloud) terminate(g *guest, action string) error {
+func (c *cloud) terminate(g *storedVM, action string) error {
 	switch {
 	case g.State == statePending, g.State == stateHold, g.hasFailed():
-		c.setGuest(g, lcmDone)
+		c.setVM(g, lcmDone)
 	case g.State == statePoweroff:
-		c.setGuest(g, lcmEpilog)
+		c.setVM(g, lcmEpilog)
 	case g.LCM == lcmRunning, g.LCM == lcmUnknown, g.LCM == lcmShutdown:
-		c.setGuest(g, lcmShutdown)
+		c.setVM(g, lcmShutdown)
 	default:
 		return wrongState(action, g)
 	}
 	return nil
 }
 
-// recoverGuest ends an interrupted step as failed (0) or successful (1), does it again (2), or
+// recoverVM ends an interrupted step as failed (0) or successful (1), does it again (2), or
 // deploys the guest from the beginning (4).
-func (c *cloud) recoverGuest(call methodCall) (any, error) {
+func (c *cloud) recoverVM(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g, err := c.guest(call, 1)
+	g, err := c.vmOf(call, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -275,7 +275,7 @@ func (c *cloud) recoverGuest(call methodCall) (any, error) {
 	return g.ID, nil
 }
 
-func (c *cloud) recover(g *guest, how int) {
+func (c *cloud) recover(g *storedVM, how int) {
 	passing, failed := g.LCM, false
 	for lcm, s := range steps {
 		if g.LCM == s.failed && g.LCM != lcmRunning && g.LCM != lcmUnknown {
@@ -287,19 +287,19 @@ func (c *cloud) recover(g *guest, how int) {
 	case how == 4:
 		g.here().Action = actionRecreate
 		g.State, g.LCM = statePending, lcmInit
-		c.storeGuest(g)
+		c.storeVM(g)
 	case g.LCM == lcmUnknown && how < 2:
-		c.setGuest(g, lcmRunning)
+		c.setVM(g, lcmRunning)
 	case !known:
 		c.recoverForced(g, how)
 	case how == 2:
-		c.setGuest(g, passing)
+		c.setVM(g, passing)
 	case how == 1:
-		c.setGuest(g, s.done)
+		c.setVM(g, s.done)
 	case !failed:
 		c.endStep(g, errors.New("ended by an operator"))
 	case slices.Contains([]int{lcmPrologMigrate, lcmPrologPoweroff, lcmPrologUnknown}, passing): // back to the host that it left
 		g.Places = append(g.Places, g.Places[len(g.Places)-2])
-		c.setGuest(g, s.done)
+		c.setVM(g, s.done)
 	}
 }

@@ -1,0 +1,209 @@
+package power
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/plan"
+	"github.com/keepone-ha/keepone/pkg/plan/step"
+)
+
+// This file contains the steps stop-guests and start-guests. Package opennebula does their work: it records the VMs in
+// opennebula.StoppedVMs and shuts them down, and the holder of the front-end starts them once that row is due.
+
+const (
+	defaultVMsTimeout = 2 * time.Minute  // without [power]
+	hardOffTimeout    = 20 * time.Second // for the VMs that have not shut down
+	// waitingVMsTime is how long the start waits for VMs that can't start, such as those of a host that is still
+	// booting. They are also started after the step has finished.
+	waitingVMsTime = 30 * time.Second
+)
+
+// guestsLimit returns how long the VMs may take to shut down before they are powered off.
+func guestsLimit(state *core.State) time.Duration {
+	if state.Spec.Power == nil {
+		return defaultVMsTimeout
+	}
+	return state.Spec.Power.GuestsLimit
+}
+
+// stopVMsTimeout returns the timeout of the step stop-guests.
+func stopVMsTimeout(state *core.State) time.Duration { return guestsLimit(state) + hardOffTimeout }
+
+func hasFrontEnd(state *core.State) bool {
+	return slices.ContainsFunc(state.Spec.Services, core.ServiceSpec.IsFrontEnd)
+}
+
+func powerRowOf(state *core.State) opennebula.RowVersion {
+	name := plan.PowerTable.Name
+	return opennebula.RowVersion{Table: name, Key: plan.Key, Version: state.Rows(name)[plan.Key].Version}
+}
+
+// isOfLevel15 reports whether a shutdown handles its VMs in a way that all members of level 15 can continue. A shutdown
+// that has begun in that way stays with it.
+func isOfLevel15(state *core.State, o *plan.Shutdown) bool {
+	return state.Level < core.LevelStoppedVMs || (len(o.Guests) > 0 && !o.GuestsInTable)
+}
+
+// stopVMs is the step stop-guests.
+func (s *Controller) stopVMs(ctx context.Context, p poll) step.Result {
+	o := p.shutdown
+	switch {
+	case !hasFrontEnd(p.state):
+		return step.Done()
+	case isOfLevel15(p.state, o):
+		return s.stopVMsOfLevel15(ctx, p)
+	}
+	round := opennebula.StopVMs{Began: o.Since, Hard: p.elapsed > guestsLimit(p.state), Basis: powerRowOf(p.state)}
+	found, err := step.Call[opennebula.Stopping](ctx, s.Daemon, opennebula.MethodStopVMs, round)
+	if err != nil {
+		return step.WaitFor(err)
+	}
+	state := s.Cluster.State()
+	copyStopped(&state, o)
+	switch {
+	case len(found.Running) > 0:
+		return step.Wait("%s", leftVMsText(found.Running))
+	case len(found.AwaitedFrontEnds) > 0:
+		return step.Wait("waiting until %s responds, because only the front-end reaches the standalone hosts", found.AwaitedFrontEnds[0])
+	case len(found.AwaitedHosts) > 0:
+		return step.Wait("libvirt on %s does not respond", found.AwaitedHosts[0])
+	}
+	addNotes(o, stopNotes(found)...)
+	return step.Done()
+}
+
+// copyStopped copies the recorded VMs into the shutdown, for its report.
+func copyStopped(state *core.State, o *plan.Shutdown) {
+	for _, service := range state.ServiceNames() {
+		vms := opennebula.StoppedOf(state, service).All()
+		if len(vms) == 0 {
+			continue
+		}
+		if o.Guests == nil {
+			o.Guests = map[core.ServiceName][]int{}
+		}
+		o.Guests[service] = opennebula.SortedSet(append(vms, o.Guests[service]...))
+		o.GuestsInTable = true
+	}
+}
+
+// stopNotes returns the report's notes about the VMs that were not shut down cleanly.
+func stopNotes(found opennebula.Stopping) []string {
+	var notes []string
+	for _, service := range found.AbsentFrontEnds {
+		notes = append(notes, fmt.Sprintf("The front-end %s did not respond, so only the VMs on the nodes were shut down", service))
+	}
+	if len(found.SilentHosts) > 0 {
+		hosts := core.Truncate(terminal.Names(found.SilentHosts, "and"), step.MaxReason)
+		notes = append(notes, fmt.Sprintf("The VMs on %s were not shut down, because libvirt did not respond there", hosts))
+	}
+	if len(found.WithTPM) > 0 {
+		notes = append(notes, "Not shut down, because only OpenNebula can save the state of a TPM: "+vmsText(found.WithTPM))
+	}
+	if len(found.PoweredOff) > 0 {
+		notes = append(notes, "Powered off, because the guest did not shut down within guests_limit: "+vmsText(found.PoweredOff))
+	}
+	return notes
+}
+
+// addNotes adds the notes that the shutdown does not contain yet.
+func addNotes(o *plan.Shutdown, notes ...string) {
+	for _, note := range notes {
+		if !slices.Contains(o.Notes, note) {
+			o.Notes = append(o.Notes, note)
+		}
+	}
+}
+
+func leftVMsText(vms []int) string { return step.LeftText(len(vms), fmt.Sprintf("VM %d", vms[0])) }
+
+// vmsText returns a text such as "VM 4, 7, 9, 12, 13 and 3 more".
+func vmsText(vms []int) string {
+	const most = 5
+	var ids []string
+	for _, vm := range vms[:min(len(vms), most)] {
+		ids = append(ids, fmt.Sprint(vm))
+	}
+	text := "VM " + strings.Join(ids, ", ")
+	if len(vms) > most {
+		text += fmt.Sprintf(" and %d more", len(vms)-most)
+	}
+	return text
+}
+
+// startVMs is the step start-guests. It makes the stopped VMs due, and waits for those that can start.
+func (s *Controller) startVMs(ctx context.Context, p poll) step.Result {
+	if hasHeldVMs(p.state) {
+		if err := s.releaseVMs(ctx, p.state); err != nil {
+			return step.WaitFor(err)
+		}
+		return step.Wait("the start has been requested")
+	}
+	if isOfLevel15(p.state, p.shutdown) {
+		return s.startVMsOfLevel15(ctx, p)
+	}
+	var notes []string
+	for _, service := range p.state.ServiceNames() {
+		stopped := opennebula.StoppedOf(p.state, service)
+		starting := stopped.Starting()
+		switch {
+		case stopped.IsEmpty():
+		case p.state.Services[service].Stopped:
+			notes = append(notes, fmt.Sprintf("The VMs start when you start the front-end: `keepone service start %s`", service))
+		case p.state.Maintenance.On:
+			notes = append(notes, "The VMs start when maintenance mode ends")
+		case len(starting) > 0 && p.state.Services[service].TurnedBack.Pending():
+			text := fmt.Sprintf("no VM is started until OpenNebula's database agrees with the hosts. `keepone opennebula reconcile %s` shows the differences", service)
+			if p.elapsed < waitingVMsTime {
+				return step.Wait("%s", text)
+			}
+			// The comparison may need an operator, whom the status tells to wait for as long as this step lasts.
+			notes = append(notes, terminal.Capitalize(text))
+		case len(starting) > 0:
+			return step.Wait("%s", leftVMsText(starting))
+		case p.elapsed < waitingVMsTime:
+			return step.Wait("%s", core.Truncate(stopped.Waits[0].Text(), step.MaxReason))
+		default:
+			notes = append(notes, fmt.Sprintf("Not started yet: %s. `keepone status` shows why", vmsText(stopped.All())))
+		}
+	}
+	addNotes(p.shutdown, notes...)
+	return step.Done()
+}
+
+// hasHeldVMs reports whether keepone has shut down VMs that are not due yet.
+func hasHeldVMs(state *core.State) bool {
+	for _, row := range opennebula.StoppedVMs.All(state) {
+		if row.Value.Due == 0 && !row.Value.IsEmpty() {
+			return true
+		}
+	}
+	return false
+}
+
+// releaseVMs makes the stopped VMs due. The commit is refused if a shutdown has added a VM since state.
+func (s *Controller) releaseVMs(ctx context.Context, state *core.State) error {
+	for _, service := range state.ServiceNames() {
+		stopped := opennebula.StoppedOf(state, service)
+		if stopped.Due != 0 || stopped.IsEmpty() {
+			continue
+		}
+		stopped.Due = s.Cluster.Now()
+		stopped.Until = stopped.Due.Add(guestsLimit(state))
+		command, err := opennebula.StoppedVMs.Put(state, string(service), stopped)
+		if err == nil {
+			err = s.Commit(ctx, command)
+		}
+		if err != nil {
+			return fmt.Errorf("request the start of the VMs of %s: %w", service, err)
+		}
+	}
+	return nil
+}
