@@ -1,11 +1,13 @@
 package xmlrpc
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,10 +16,12 @@ import (
 
 // respondingWith returns a server that sends a response, and keeps the connection open unless it closes.
 func respondingWith(response string, closes bool) Endpoint {
-	return Endpoint{Host: "one", Path: "/RPC2", MaxResponse: 5, Dial: func(context.Context) (io.ReadWriteCloser, error) {
+	return Endpoint{URL: "http://one/RPC2", MaxResponse: 5, Dial: func(context.Context, string, string) (net.Conn, error) {
 		client, server := net.Pipe()
 		go func() {
-			_, _ = server.Read(make([]byte, 1024))
+			if request, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
+				_, _ = io.Copy(io.Discard, request.Body)
+			}
 			_, _ = io.WriteString(server, response)
 			if closes {
 				_ = server.Close()
@@ -40,8 +44,8 @@ func TestPost(t *testing.T) {
 		{ok + "Content-Length: 6\r\n\r\n", false, "too large"},
 		{ok + "Content-Length: 5\r\n\r\nhel", true, "unexpected EOF"},
 		{"HTTP/1.0 302 Found\r\nLocation: /\r\n\r\n", true, "HTTP status 302 Found"},
-		{"SSH-2.0-OpenSSH_9.2 200\r\n", true, "not HTTP"},
-		{"", true, "read response: EOF"},
+		{"SSH-2.0-OpenSSH_9.2 200\r\n", true, "malformed HTTP"},
+		{"", true, "EOF"},
 	} {
 		body, err := respondingWith(row.response, row.closes).Post(t.Context(), []byte("call"))
 		if got := fmt.Sprint(string(body), " ", err); !strings.Contains(got, row.want) {
@@ -55,6 +59,20 @@ func TestPostStopsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := respondingWith("HTTP/1.0 200 OK\r\n\r\nhe", false).Post(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestDialStopsWithTheCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // it fails if a goroutine remains
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		silent := Endpoint{URL: "http://one/RPC2", Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}}
+		if _, err := silent.Post(ctx, nil); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // Argument of a call: String, Int or Bool.
@@ -211,6 +209,10 @@ func Excerpt(s string) string { return Line(s, maxExcerpt) }
 
 // Line returns the beginning of a text as one line.
 func Line(s string, limit int) string {
-	s = core.Truncate(s, 4*limit) // the rest is not even searched for blanks
-	return core.Truncate(strings.Join(strings.Fields(strings.ToValidUTF8(s, "?")), " "), limit)
+	beginning := s[:min(len(s), 4*limit)] // the rest is not even searched for blanks
+	line := strings.Join(strings.Fields(strings.ToValidUTF8(beginning, "?")), " ")
+	if len(line) <= limit && beginning == s {
+		return line
+	}
+	return strings.ToValidUTF8(line[:min(len(line), limit)], "") + "…"
 }

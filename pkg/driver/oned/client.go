@@ -8,7 +8,6 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"net/url"
@@ -17,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/httpconn"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
@@ -35,8 +35,6 @@ type Options struct {
 	Password    string
 	Dial        Dial // nil: over the network of this process
 	MonitorPort int  // of monitord. 0: 4124
-	// Tunnel replaces Dial for the calls of the API, unless it is nil.
-	Tunnel func(context.Context) (io.ReadWriteCloser, error)
 }
 
 const (
@@ -71,16 +69,13 @@ func New(o Options) *Client {
 		o.Dial = (&net.Dialer{}).DialContext
 	}
 	address := net.JoinHostPort(o.Host.String(), strconv.Itoa(o.Port))
-	if o.Tunnel == nil {
-		o.Tunnel = func(ctx context.Context) (io.ReadWriteCloser, error) { return o.Dial(ctx, "tcp", address) }
-	}
 	session := ""
 	if o.User != "" {
 		session = o.User + ":" + o.Password
 	}
 	return &Client{
 		login:    cmp.Or(o.Login, xmlrpc.NewLogin(nil)),
-		endpoint: xmlrpc.Endpoint{Dial: o.Tunnel, Host: address, Path: requestPath(o.Path), MaxResponse: maxAnswer},
+		endpoint: xmlrpc.Endpoint{Dial: httpconn.Dial(o.Dial), URL: "http://" + address + requestPath(o.Path), MaxResponse: maxAnswer},
 		session:  session,
 		user:     o.User,
 		monitord: net.JoinHostPort(o.Host.String(), strconv.Itoa(cmp.Or(o.MonitorPort, defaultMonitorPort))),

@@ -3,7 +3,10 @@ package ssh
 import (
 	"context"
 	"io"
+	"net"
+	"os"
 	"os/exec"
+	"time"
 )
 
 // Session is a command that keeps running while the caller writes its input and reads its output.
@@ -46,7 +49,7 @@ func start(ctx context.Context, cmd *exec.Cmd) (*Session, error) {
 func (s *Session) Wait() error { return classify(s.ctx, s.cmd.Wait()) }
 
 // Dial connects to a TCP address from the other machine. If nothing listens there, the first read fails.
-func (c Client) Dial(ctx context.Context, address string) (io.ReadWriteCloser, error) {
+func (c Client) Dial(ctx context.Context, address string) (net.Conn, error) {
 	session, err := start(ctx, c.command(ctx, []string{"-W", address}))
 	if err != nil {
 		return nil, err
@@ -59,6 +62,13 @@ type tunnel struct{ session *Session }
 
 func (t tunnel) Read(p []byte) (int, error)  { return t.session.Stdout.Read(p) }
 func (t tunnel) Write(p []byte) (int, error) { return t.session.Stdin.Write(p) }
+
+// A tunnel has no addresses and no deadlines. Its users close it to interrupt a read.
+func (tunnel) LocalAddr() net.Addr              { return &net.TCPAddr{} }
+func (tunnel) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
+func (tunnel) SetDeadline(time.Time) error      { return os.ErrNoDeadline }
+func (tunnel) SetReadDeadline(time.Time) error  { return os.ErrNoDeadline }
+func (tunnel) SetWriteDeadline(time.Time) error { return os.ErrNoDeadline }
 
 // Close stops ssh.
 func (t tunnel) Close() error {

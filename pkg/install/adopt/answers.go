@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/xml"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"strings"
@@ -45,7 +44,7 @@ var pools = []struct {
 var allObjects = []int{-2, -1, -1, -1}
 
 // dialer connects to oned's port.
-type dialer func(ctx context.Context) (io.ReadWriteCloser, error)
+type dialer func(ctx context.Context) (net.Conn, error)
 
 // ask queries oned for its version and its objects.
 func ask(ctx context.Context, dial dialer, session string) (Answers, error) {
@@ -117,7 +116,8 @@ func call(ctx context.Context, dial dialer, method, session string, numbers []in
 	for _, n := range numbers {
 		arguments = append(arguments, xmlrpc.Int(n))
 	}
-	endpoint := xmlrpc.Endpoint{Dial: dial, Host: "localhost", Path: "/RPC2", MaxResponse: maxAnswer}
+	connect := func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
+	endpoint := xmlrpc.Endpoint{Dial: connect, URL: "http://localhost/RPC2", MaxResponse: maxAnswer}
 	body, err := endpoint.Post(ctx, xmlrpc.Encode(method, arguments...))
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", method, err)
@@ -131,7 +131,7 @@ func call(ctx context.Context, dial dialer, method, session string, numbers []in
 
 // direct connects to a front-end over the network.
 func direct(address string) dialer {
-	return func(ctx context.Context) (io.ReadWriteCloser, error) {
+	return func(ctx context.Context) (net.Conn, error) {
 		var d net.Dialer
 		return d.DialContext(ctx, "tcp", net.JoinHostPort(address, onedPort))
 	}

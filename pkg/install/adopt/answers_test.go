@@ -15,7 +15,7 @@ import (
 // oned answers like OpenNebula 6.10, with an escaped list in a string.
 func oned(t *testing.T, hosts string) dialer {
 	t.Helper()
-	return func(context.Context) (io.ReadWriteCloser, error) {
+	return func(context.Context) (net.Conn, error) {
 		client, server := net.Pipe()
 		go func() {
 			defer server.Close()
@@ -62,7 +62,7 @@ func TestAnswerErrors(t *testing.T) {
 		"", "HTTP/1.1 401 Unauthorized\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\nhello",
 		"HTTP/1.1 200 OK\r\n\r\n<methodResponse><params><param><value><array><data><value><boolean>0</boolean></value><value><string>no</string></value></data></array></value></param></params></methodResponse>",
 	} {
-		dial := func(context.Context) (io.ReadWriteCloser, error) {
+		dial := func(context.Context) (net.Conn, error) {
 			client, server := net.Pipe()
 			go func() {
 				defer server.Close()

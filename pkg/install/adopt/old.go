@@ -5,7 +5,7 @@ import (
 	_ "embed" // for the scripts
 	"errors"
 	"fmt"
-	"io"
+	"net"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -209,7 +209,7 @@ func (m Machine) session(ctx context.Context) (string, error) {
 }
 
 // dial connects to oned on the old machine through an SSH tunnel to its loopback address.
-func (m Machine) dial(ctx context.Context) (io.ReadWriteCloser, error) {
+func (m Machine) dial(ctx context.Context) (net.Conn, error) {
 	if m.isLocal {
 		return direct("127.0.0.1")(ctx)
 	}

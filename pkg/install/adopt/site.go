@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"net"
 	"os"
 	"strings"
 
@@ -81,7 +81,7 @@ func (s *Site) Run(ctx context.Context, argv ...string) (string, error) {
 }
 
 // Dial connects to oned.
-func (s *Site) Dial(ctx context.Context) (io.ReadWriteCloser, error) { return s.machine.dial(ctx) }
+func (s *Site) Dial(ctx context.Context) (net.Conn, error) { return s.machine.dial(ctx) }
 
 // Login returns the user and the password with which OpenNebula's own tools log in.
 func (s *Site) Login(ctx context.Context) (user, password string, err error) {

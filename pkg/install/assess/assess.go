@@ -11,7 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -28,7 +28,7 @@ import (
 type FrontEnd interface {
 	Fit(context.Context) (adopt.Fit, error)
 	Login(context.Context) (user, password string, err error)
-	Dial(context.Context) (io.ReadWriteCloser, error)
+	Dial(context.Context) (net.Conn, error)
 	// Run runs a program as root, and returns its standard output.
 	Run(ctx context.Context, argv ...string) (string, error)
 }
@@ -116,7 +116,8 @@ func (a *assessment) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.api = oned.New(oned.Options{Host: netip.AddrFrom4([4]byte{127, 0, 0, 1}), User: user, Password: password, Tunnel: a.front.Dial})
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return a.front.Dial(ctx) }
+	a.api = oned.New(oned.Options{Host: netip.AddrFrom4([4]byte{127, 0, 0, 1}), User: user, Password: password, Dial: dial})
 	version, err := a.api.Version(ctx)
 	switch {
 	case errors.Is(err, oned.ErrLogin):

@@ -54,7 +54,7 @@ func (s *site) Login(context.Context) (user, password string, err error) {
 	return "oneadmin", "secret", nil
 }
 
-func (s *site) Dial(ctx context.Context) (io.ReadWriteCloser, error) {
+func (s *site) Dial(ctx context.Context) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", s.address)
 }
 

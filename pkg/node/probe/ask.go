@@ -1,7 +1,6 @@
 package probe
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,20 +8,18 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/httpconn"
 	"github.com/keepone-ha/keepone/pkg/base/shell"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
-// Limits for what is read of a response. The expected ones have a few hundred bytes.
-const (
-	maxBody   = 64 << 10
-	maxHeader = 64 << 10 // with the status line
-)
+// maxBody limits what is read of a response. The expected ones have a few hundred bytes.
+const maxBody = 64 << 10
 
 // maxReason limits what is reported of a failure: an excerpt of the response, and the request.
 const maxReason = 500
 
-func tcpCheck(dial Dialer, address string) check {
+func tcpCheck(dial httpconn.Dial, address string) check {
 	return func(ctx context.Context) error {
 		conn, err := dial(ctx, "tcp", address)
 		if err != nil {
@@ -32,27 +29,26 @@ func tcpCheck(dial Dialer, address string) check {
 	}
 }
 
-// newClient returns a client that keeps no connection, follows no redirect and uses no proxy: a
-// probe connects only to the service's address.
-func newClient(dial Dialer) *http.Client {
-	return &http.Client{
-		Transport:     transport{dial},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-}
-
-func httpCheck(client *http.Client, address, path string) check {
+// httpCheck follows no redirect, because a probe connects only to the service's address.
+func httpCheck(dial httpconn.Dial, address, path string) check {
 	url := urlOf(address, path, "/")
 	return func(ctx context.Context) error {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
 			return fmt.Errorf("create request: %w", err)
 		}
-		status, _, err := answer(client, request)
-		if err == nil && (status < 200 || status > 399) {
-			err = statusError("GET "+url, status)
+		response, err := dial.RoundTrip(request)
+		if err != nil {
+			return fmt.Errorf("GET %s: %w", url, err)
 		}
-		return err
+		defer response.Body.Close()
+		if _, err := io.Copy(io.Discard, io.LimitReader(response.Body, maxBody)); err != nil {
+			return fmt.Errorf("GET %s: read response: %w", url, err)
+		}
+		if response.StatusCode < 200 || response.StatusCode > 399 {
+			return statusError("GET "+url, response.StatusCode)
+		}
+		return nil
 	}
 }
 
@@ -91,12 +87,15 @@ func (l login) configured() (string, error) {
 
 // call calls a method of oned, and passes the response to parse. It returns a *loginError if oned refuses the login. A
 // password that can't be read is a fault of the cluster document, and not of the service.
-func (l login) call(ctx context.Context, client *http.Client, url, method string, parse func([]byte) error) error {
+func (l login) call(ctx context.Context, oned xmlrpc.Endpoint, method string, parse func([]byte) error) error {
 	configured, unread := l.configured()
 	err := l.Call(ctx, configured, func(session string) error {
-		body, err := callXML(ctx, client, url, method, session)
+		body, err := oned.Post(ctx, xmlrpc.Encode(method, xmlrpc.String(session)))
+		if status, isStatus := errors.AsType[xmlrpc.StatusError](err); isStatus {
+			return statusError(method, int(status))
+		}
 		if err != nil {
-			return err
+			return fmt.Errorf("POST %s: %w", oned.URL, err)
 		}
 		return parse(body)
 	})
@@ -113,10 +112,9 @@ func (l login) call(ctx context.Context, client *http.Client, url, method string
 }
 
 // versionCheck requests oned's version.
-func versionCheck(client *http.Client, address, path string, as login) check {
-	url := urlOf(address, path, "/RPC2")
+func versionCheck(oned xmlrpc.Endpoint, as login) check {
 	return func(ctx context.Context) error {
-		return as.call(ctx, client, url, "one.system.version", func(body []byte) error {
+		return as.call(ctx, oned, "one.system.version", func(body []byte) error {
 			_, err := parseVersion(body)
 			return err
 		})
@@ -124,10 +122,9 @@ func versionCheck(client *http.Client, address, path string, as login) check {
 }
 
 // raftCheck checks that oned is the leader of its own Raft group, or runs alone.
-func raftCheck(client *http.Client, address, path string, as login) check {
-	url := urlOf(address, path, "/RPC2")
+func raftCheck(oned xmlrpc.Endpoint, as login) check {
 	return func(ctx context.Context) error {
-		return as.call(ctx, client, url, "one.zone.raftstatus", func(body []byte) error {
+		return as.call(ctx, oned, "one.zone.raftstatus", func(body []byte) error {
 			state, err := parseRaft(body)
 			if err == nil && !state.serves() {
 				err = fmt.Errorf("oned is a %s in its own Raft group, and only the leader serves", state)
@@ -148,37 +145,6 @@ func execCheck(argv []string, run func(context.Context, []string) (int, string, 
 		}
 		return nil
 	}
-}
-
-// callXML calls an XML-RPC method with one string argument and returns the body of the response.
-func callXML(ctx context.Context, client *http.Client, url, method, argument string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(xmlrpc.Encode(method, xmlrpc.String(argument))))
-	if err != nil {
-		return nil, fmt.Errorf("create request: %w", err)
-	}
-	request.Header.Set("Content-Type", "text/xml")
-	status, body, err := answer(client, request)
-	switch {
-	case err != nil:
-		return nil, err
-	case status != http.StatusOK:
-		return nil, statusError(method, status)
-	}
-	return body, nil
-}
-
-// answer sends a request and reads at most maxBody of the response.
-func answer(client *http.Client, request *http.Request) (status int, body []byte, err error) {
-	response, err := client.Do(request)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer response.Body.Close()
-	body, err = io.ReadAll(io.LimitReader(response.Body, maxBody))
-	if err != nil {
-		return 0, nil, fmt.Errorf("read response: %w", err)
-	}
-	return response.StatusCode, body, nil
 }
 
 func urlOf(address, path, otherwise string) string {

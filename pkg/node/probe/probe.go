@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/httpconn"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -54,11 +55,8 @@ type Parts struct {
 	// the output, or an error if the command did not run to its end.
 	Exec func(ctx context.Context, argv []string) (code int, output string, err error)
 	// Dial connects to the service. If it is nil, the network of this process is used.
-	Dial Dialer
+	Dial httpconn.Dial
 }
-
-// Dialer connects to an address, like net.Dialer.DialContext.
-type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // DefaultTimeout applies to a spec without a timeout.
 const DefaultTimeout = 2 * time.Second
@@ -95,15 +93,16 @@ func newCheck(spec core.ProbeSpec, parts Parts) (check, error) {
 		dial = (&net.Dialer{}).DialContext
 	}
 	as := login{spec.User, parts.Secret, cmp.Or(parts.Login, xmlrpc.NewLogin(nil))}
+	oned := xmlrpc.Endpoint{Dial: dial, URL: urlOf(address, spec.Path, "/RPC2"), MaxResponse: maxBody}
 	switch spec.Kind {
 	case KindTCP:
 		return tcpCheck(dial, address), nil
 	case KindHTTP:
-		return httpCheck(newClient(dial), address, spec.Path), nil
+		return httpCheck(dial, address, spec.Path), nil
 	case KindOpenNebula:
-		return versionCheck(newClient(dial), address, spec.Path, as), nil
+		return versionCheck(oned, as), nil
 	case KindRaftStatus:
-		return raftCheck(newClient(dial), address, spec.Path, as), nil
+		return raftCheck(oned, as), nil
 	}
 	return nil, fmt.Errorf("%w: kind must be one of tcp, http, opennebula, raftstatus, exec", ErrSpec)
 }

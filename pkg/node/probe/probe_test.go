@@ -60,7 +60,7 @@ func TestHTTPKinds(t *testing.T) {
 		"not XML":                {kind: "opennebula", status: 200, body: "<html><body>hi", want: core.ProbeWrongAnswer, says: "not XML-RPC"},
 		"cut off":                {kind: "opennebula", status: 200, body: answered(1, "6.8.0", 0)[:150], want: core.ProbeWrongAnswer, says: "not XML-RPC"},
 		"another service's":      {kind: "opennebula", status: 200, body: `<methodResponse><params><param><value>x</value></param></params></methodResponse>`, want: core.ProbeWrongAnswer, says: "not from OpenNebula"},
-		"endless":                {kind: "opennebula", status: 200, body: strings.Repeat("<a>", 1<<20), want: core.ProbeWrongAnswer, says: "not XML-RPC"},
+		"endless":                {kind: "opennebula", status: 200, body: strings.Repeat("<a>", 1<<20), want: core.ProbeWrongAnswer, says: "too large"},
 		"XML-RPC 500":            {kind: "opennebula", status: 500, want: core.ProbeWrongAnswer, says: "500"},
 		"solo":                   {kind: "raftstatus", status: 200, body: raft(0), user: "oneadmin"},
 		"candidate":              {kind: "raftstatus", status: 200, body: raft(1), user: "oneadmin", want: core.ProbeWrongAnswer, says: "candidate"},
