@@ -131,7 +131,7 @@ func negativeSerial(t *testing.T) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}}
 }
 
-// keepone reads the UUID with a client of its own. That must work wherever the agent does.
+// keepone requests the UUID itself. That must work wherever the agent does.
 func TestRedfishThatTheAgentCanUse(t *testing.T) {
 	type options = map[string]string
 	rsaOnly := &tls.Config{MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_RSA_WITH_AES_256_GCM_SHA384}} //nolint:gosec // as such a BMC has it

@@ -85,26 +85,6 @@ func (a *Agent) verify(seen Certificate) error {
 	return nil
 }
 
-// fetchCertificate returns the certificate that the device shows now. It sends no request.
-func (a *Agent) fetchCertificate(ctx context.Context) (Certificate, error) {
-	address, err := a.tlsAddress(ctx)
-	if err != nil {
-		return Certificate{}, err
-	}
-	if usesProxy() {
-		return a.certificateByLibrary(ctx, address)
-	}
-	conn, err := handshake(ctx, address, true)
-	if errors.Is(err, errNeedsLibrary) && ctx.Err() == nil {
-		return a.certificateByLibrary(ctx, address)
-	}
-	if err != nil {
-		return Certificate{}, err
-	}
-	defer func() { _ = conn.NetConn().Close() }()
-	return parseCertificate(conn.ConnectionState().PeerCertificates[0].Raw)
-}
-
 // tlsAddress returns the host and the port to which the agent connects.
 func (a *Agent) tlsAddress(ctx context.Context) (string, error) {
 	const https = "443"

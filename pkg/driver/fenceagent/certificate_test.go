@@ -91,22 +91,19 @@ func TestLoginGoesOnlyToThePinnedCertificate(t *testing.T) {
 	readIdentity := func(a *Agent) error { _, err := a.Identity(t.Context()); return err }
 	readPower := func(a *Agent) error { _, err := a.IsOn(t.Context()); return err }
 	for name, c := range map[string]struct {
-		agent                            string
-		needsPackage, wasOdd, becomesOdd bool // odd: with a negative serial number
-		use                              func(*Agent) error
+		agent string
+		isOdd bool // the certificates have a negative serial number
+		use   func(*Agent) error
 	}{
-		"own client":                  {"fence_redfish", false, false, false, readIdentity},
-		"fallback to the library":     {"fence_redfish", true, false, true, readIdentity},
-		"library from the beginning":  {"fence_redfish", true, true, true, readIdentity},
-		"agent with requests":         {"fence_redfish", true, false, false, readPower},
-		"agent with libcurl":          {"fence_vmware_rest", true, false, false, readPower},
-		"agent that is not in Python": {"fence_script", false, false, false, readPower},
+		"UUID":                        {"fence_redfish", false, readIdentity},
+		"UUID, an odd certificate":    {"fence_redfish", true, readIdentity},
+		"agent with requests":         {"fence_redfish", false, readPower},
+		"agent with libcurl":          {"fence_vmware_rest", false, readPower},
+		"agent that is not in Python": {"fence_script", false, readPower},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if _, err := os.Stat("/usr/sbin/" + c.agent); err != nil && c.needsPackage {
-				t.Skipf("needs %s of the package fence-agents", c.agent)
-			}
-			d := newDevice(t, c.wasOdd)
+			needAgents(t)
+			d := newDevice(t, c.isOdd)
 			if c.agent == "fence_redfish" {
 				d.options["systems_uri"] = "/system"
 			} else {
@@ -119,7 +116,7 @@ func TestLoginGoesOnlyToThePinnedCertificate(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			d.replaceCertificate(c.becomesOdd)
+			d.replaceCertificate(c.isOdd)
 			pins := &Pins{}
 			if err := pins.Load(dir); err != nil {
 				t.Fatal(err)
@@ -151,13 +148,19 @@ func TestDeviceWithoutACertificateGetsAWarning(t *testing.T) {
 }
 
 func TestPortOfTheCertificateIsThatOfTheAgent(t *testing.T) {
+	needAgents(t)
 	for agent, want := range map[string]string{"fence_redfish": "bmc:443", "fence_vmware_rest": "bmc:443", "fence_pve": "bmc:8006"} {
-		if _, err := os.Stat("/usr/sbin/" + agent); err != nil {
-			t.Skipf("needs %s of the package fence-agents", agent)
-		}
 		a := New(core.FenceDevice{Agent: agent, Options: map[string]string{"ip": "bmc"}}, open, &Pins{})
 		if got, err := a.tlsAddress(t.Context()); got != want {
 			t.Errorf("%s: %s, %v", agent, got, err)
+		}
+	}
+}
+
+func needAgents(t *testing.T) {
+	for _, agent := range []string{"fence_redfish", "fence_vmware_rest", "fence_pve"} {
+		if _, err := os.Stat("/usr/sbin/" + agent); err != nil {
+			t.Skipf("needs %s of the package fence-agents", agent)
 		}
 	}
 }

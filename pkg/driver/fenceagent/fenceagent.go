@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/program"
@@ -30,8 +29,6 @@ type Agent struct {
 	spec   core.FenceDevice
 	unseal func(string) (string, error) // returns a value that is not sealed as it is
 	pins   *Pins
-
-	needsLibrary atomic.Bool // only the agent's HTTP library reaches the Redfish service
 
 	mu         sync.Mutex
 	program    string // empty if its metadata is not checked yet

@@ -74,6 +74,7 @@ func TestAgentThatHangs(t *testing.T) {
 }
 
 func TestRedfishIdentity(t *testing.T) {
+	needAgents(t)
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, password, _ := r.BasicAuth(); password != "hush" {
 			w.WriteHeader(http.StatusUnauthorized)

@@ -51,18 +51,33 @@ urllib.request.urlopen(sys.argv[1], context=context)
 // standard input, where no other user can see its password.
 const libraryScript = `
 import json, sys, requests
+from urllib.parse import urlsplit
 ask = json.load(sys.stdin)
 if ask["Pin"]:
     pin(*ask["Pin"])
 headers = {"Accept": "application/json", "OData-Version": "4.0"}
 got = requests.get(ask["URL"], auth=(ask["User"], ask["Password"]), verify=ask["Verify"], headers=headers)
-json.dump({"Status": got.status_code, "Body": got.text}, sys.stdout)
+asked, reached = urlsplit(ask["URL"]), urlsplit(got.url)
+path = got.request.path_url if reached[:2] == asked[:2] else ask["Path"]
+json.dump({"Status": got.status_code, "Path": path, "Body": got.text}, sys.stdout)
 `
 
-// requestByLibrary sends a GET request with the agent's interpreter and HTTP library. It reaches every service that the
-// agent reaches.
-func (a *Agent) requestByLibrary(ctx context.Context, s service, path string) (response, error) {
-	request := map[string]any{"URL": "https://" + s.address + path, "User": s.user, "Password": s.password, "Verify": s.verify == nil, "Pin": nil}
+// maxResponse limits the body of a response.
+const maxResponse = 1 << 20
+
+// response is the last response to a request.
+type response struct {
+	Status int
+	Path   string // that has responded, after redirects within the service
+	Body   string
+}
+
+// request sends a GET request with the agent's interpreter and HTTP library. It reaches every service that the agent reaches,
+// also with ciphers and certificates that Go refuses. The library sends the login to no other address after a redirect.
+func (a *Agent) request(ctx context.Context, s service, path string) (response, error) {
+	request := map[string]any{
+		"URL": "https://" + s.address + path, "Path": path, "User": s.user, "Password": s.password, "Verify": PinName(a.spec) == "", "Pin": nil,
+	}
 	pinned, isPinned := a.pin(ctx)
 	if isPinned {
 		request["Pin"] = pinned.pinArguments()
@@ -81,18 +96,19 @@ func (a *Agent) requestByLibrary(ctx context.Context, s service, path string) (r
 	if err != nil {
 		return response{}, err
 	}
-	var got struct {
-		Status int
-		Body   string
-	}
+	var got response
 	if err := json.Unmarshal(out, &got); err != nil {
 		return response{}, fmt.Errorf("read the response: %w", err)
 	}
-	return response{status: got.Status, path: path, body: []byte(got.Body)}, nil
+	return got, nil
 }
 
-// certificateByLibrary is fetchCertificate for a device that only the agent's interpreter reaches.
-func (a *Agent) certificateByLibrary(ctx context.Context, address string) (Certificate, error) {
+// fetchCertificate returns the certificate that the device shows now. It sends no request.
+func (a *Agent) fetchCertificate(ctx context.Context) (Certificate, error) {
+	address, err := a.tlsAddress(ctx)
+	if err != nil {
+		return Certificate{}, err
+	}
 	der, err := a.runScript(ctx, nil, certificateScript, "https://"+address)
 	if failed, ok := errors.AsType[*program.Error](err); ok {
 		failed.Output = reason(failed.Output, nil)
@@ -103,7 +119,8 @@ func (a *Agent) certificateByLibrary(ctx context.Context, address string) (Certi
 	return parseCertificate(der)
 }
 
-// runScript runs pinScript and then script with the agent's interpreter, and returns the output.
+// runScript runs pinScript and then script with the agent's interpreter, and returns the output. For an agent that is not in
+// Python, it uses that of the system.
 func (a *Agent) runScript(ctx context.Context, in io.Reader, script string, arguments ...string) ([]byte, error) {
 	binary, err := a.find()
 	if err != nil {
@@ -111,7 +128,7 @@ func (a *Agent) runScript(ctx context.Context, in io.Reader, script string, argu
 	}
 	interpreter, err := interpreterOf(binary)
 	if err != nil {
-		return nil, err
+		interpreter = []string{"python3"}
 	}
 	out := &firstBytes{most: 2 * maxResponse}
 	err = program.Stream(ctx, in, out, slices.Concat(interpreter, []string{"-I", "-c", pinScript + script}, arguments)...)

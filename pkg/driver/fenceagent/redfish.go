@@ -33,8 +33,6 @@ type link struct {
 type service struct {
 	address        string // host:port
 	user, password string
-	// verify replaces the check of its certificate by the system's CAs. It is nil without the option ssl_insecure.
-	verify func(Certificate) error
 }
 
 // Identity returns the UUID of the system that fence_redfish switches, without dashes, or "" if it has none.
@@ -105,9 +103,6 @@ func (a *Agent) serviceOf(ctx context.Context, options core.AgentOptions) (servi
 		address: net.JoinHostPort(host, cmp.Or(port, "443")),
 		user:    options.Get("username", "login"), password: options.Get("password", "passwd"),
 	}
-	if PinName(a.spec) != "" {
-		s.verify = a.verify
-	}
 	script, has := options.Lookup("password_script", "passwd_script")
 	if !has {
 		return s, nil
@@ -132,15 +127,15 @@ func (a *Agent) get(ctx context.Context, s service, path string) (resource, erro
 	switch {
 	case err != nil:
 		return resource{}, cmp.Or(ctx.Err(), err)
-	case r.status == 401 || r.status == 403:
+	case r.Status == 401 || r.Status == 403:
 		return resource{}, errors.New("login refused: check the device's user and password")
-	case r.status == 400 || r.status == 404:
+	case r.Status == 400 || r.Status == 404:
 		return resource{}, fmt.Errorf("%w: %.80q", errNoResource, path)
-	case r.status/100 != 2:
-		return resource{}, fmt.Errorf("the service responds with status %d", r.status)
+	case r.Status/100 != 2:
+		return resource{}, fmt.Errorf("the service responds with status %d", r.Status)
 	}
-	found := resource{path: r.path}
-	if err := json.Unmarshal(r.body, &found); err != nil {
+	found := resource{path: r.Path}
+	if err := json.Unmarshal([]byte(r.Body), &found); err != nil {
 		return resource{}, fmt.Errorf("read %.80q: %w", path, err)
 	}
 	return found, nil

@@ -104,6 +104,7 @@ func TestOnlyAnOwnPowerOffRulesOutASuspension(t *testing.T) {
 }
 
 func TestPasswordIsNotRedirectedToAnotherService(t *testing.T) {
+	needAgents(t)
 	var logins atomic.Int32
 	other := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if _, _, has := r.BasicAuth(); has {
@@ -119,11 +120,14 @@ func TestPasswordIsNotRedirectedToAnotherService(t *testing.T) {
 	}))
 	defer server.Close()
 	at, _ := url.Parse(server.URL)
-	s := service{address: at.Host, user: "root", password: "hush", verify: func(Certificate) error { return nil }}
-	if _, err := s.follow(t.Context(), "/away"); err == nil || logins.Load() > 0 || requests.Load() != 1 {
-		t.Errorf("%d logins at the other service, %d requests: %v", logins.Load(), requests.Load(), err)
+	options := map[string]string{"ip": at.Hostname(), "ipport": at.Port(), "ssl_insecure": "1"}
+	a := New(core.FenceDevice{Agent: "fence_redfish", Options: options}, open, &Pins{})
+	s := service{address: at.Host, user: "root", password: "hush"}
+	// Both servers have the same certificate, so that the pin does not stop the redirect.
+	if got, err := a.request(t.Context(), s, "/away"); err != nil || got.Path != "/away" || logins.Load() > 0 || requests.Load() != 1 {
+		t.Errorf("%d logins at the other service, %d requests: %+v, %v", logins.Load(), requests.Load(), got, err)
 	}
-	if _, err := s.follow(t.Context(), "/loop"); err == nil || !strings.Contains(err.Error(), "more than 5 times") {
+	if _, err := a.request(t.Context(), s, "/loop"); err == nil || !strings.Contains(err.Error(), "redirects") {
 		t.Errorf("a loop: %v", err)
 	}
 }
