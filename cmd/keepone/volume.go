@@ -141,16 +141,16 @@ func volumeGrowCommand(c *console.Console) *cobra.Command {
 
 // grownText returns the last line of the output of `volume grow`.
 func grownText(service string, grown volume.Grown) string {
-	size := terminal.FormatSize(grown.Size)
+	size := terminal.Size(grown.Size)
 	switch {
 	case grown.Was == grown.Size && grown.FileSystem:
 		return fmt.Sprintf("The volume of %s and its file system are %s.", service, size)
 	case grown.FileSystem:
-		return fmt.Sprintf("Done: the volume of %s and its file system have grown from %s to %s.", service, terminal.FormatSize(grown.Was), size)
+		return fmt.Sprintf("Done: the volume of %s and its file system have grown from %s to %s.", service, terminal.Size(grown.Was), size)
 	case grown.Was == grown.Size:
 		return fmt.Sprintf("The volume of %s is %s. Its file system grows with the next start if it is smaller.", service, size)
 	}
-	return fmt.Sprintf("Done: the volume of %s has grown from %s to %s. Its file system grows with the next start.", service, terminal.FormatSize(grown.Was), size)
+	return fmt.Sprintf("Done: the volume of %s has grown from %s to %s. Its file system grows with the next start.", service, terminal.Size(grown.Was), size)
 }
 
 func volumeSnapshotCommand(c *console.Console) *cobra.Command {

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"github.com/agnivade/levenshtein"
+
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -316,32 +318,11 @@ func (s section) isEmpty(key string) bool {
 func nearest(key string, known map[string]bool) string {
 	best, distance := "", 3
 	for candidate := range known {
-		d := editDistance(key, candidate)
+		d := levenshtein.ComputeDistance(key, candidate)
 		winsTie := d == distance && candidate < best // so that the result does not depend on the order of the map
 		if d < distance || winsTie {
 			best, distance = candidate, d
 		}
 	}
 	return best
-}
-
-// editDistance returns how many insertions, deletions and changes of a byte turn a into b.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		above := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := above
-			if a[i] != b[j] {
-				cost++
-			}
-			above = row[j+1]
-			row[j+1] = min(cost, above+1, row[j]+1)
-		}
-	}
-	return row[len(b)]
 }

@@ -76,7 +76,7 @@ func printService(p *terminal.Printer, svc status.Service) {
 		p.Wrap("", "  ", fmt.Sprintf("Newest backup of %s: %s ago, to %s.", svc.Name, terminal.Duration(b.Age), b.To), 0)
 	}
 	if v := SpaceOf.Of(svc.Extra); v != nil {
-		p.Wrap("", "  ", fmt.Sprintf("Volume of %s: %s, %.0f%% used.", svc.Name, terminal.FormatSize(v.Size), math.Floor(100*v.Usage())), 0)
+		p.Wrap("", "  ", fmt.Sprintf("Volume of %s: %s, %.0f%% used.", svc.Name, terminal.Size(v.Size), math.Floor(100*v.Usage())), 0)
 	}
 }
 
@@ -143,7 +143,7 @@ func spaceProblems(s status.Service) []status.Finding {
 	if v.isLarger() {
 		list = append(list, status.Finding{
 			Kind: "grow", Subject: status.AboutService(s.Name),
-			Title: status.Its("file system is only %s, but its volume is %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
+			Title: status.Its("file system is only %s, but its volume is %s", terminal.Size(v.FileSystem), terminal.Size(v.Size)),
 			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, phrase.SizeSetting(v.Size))},
 		})
 	}
@@ -161,7 +161,7 @@ func spaceProblems(s status.Service) []status.Finding {
 		f := status.Finding{
 			Kind: "space", Subject: status.AboutService(s.Name),
 			Title:  status.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
-			Cause:  terminal.FormatSize(v.Free) + " are free",
+			Cause:  terminal.Size(v.Free) + " are free",
 			Effect: "When it is full, the service fails",
 			Steps:  []string{fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(10, v.Size>>32))},
 		}

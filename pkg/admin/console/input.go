@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
@@ -68,11 +69,7 @@ func (c *Console) ReadLine(ctx context.Context, question string) (string, error)
 // IsTerminal reports whether standard input is a terminal.
 func (c *Console) IsTerminal() bool {
 	file, ok := c.In.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS)
-	return err == nil
+	return ok && term.IsTerminal(int(file.Fd()))
 }
 
 // ReadSudoPassword prompts for the password with which a user on another machine uses sudo. It needs a terminal.

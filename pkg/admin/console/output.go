@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
@@ -57,12 +57,12 @@ func terminalWidth(w io.Writer) int {
 	if !ok {
 		return 0
 	}
-	size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ)
+	columns, _, err := term.GetSize(int(file.Fd()))
 	if err != nil {
 		return 0
 	}
-	if size.Col == 0 { // a serial console does not know its size
+	if columns == 0 { // a serial console does not know its size
 		return DefaultWidth
 	}
-	return int(size.Col)
+	return columns
 }

@@ -7,15 +7,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // Plural returns one if n is 1, and many otherwise.
-func Plural(n int, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
-}
+func Plural(n int, one, many string) string { return english.PluralWord(n, one, many) }
 
 // Count returns a number with a noun whose plural ends in "s", such as "1 node" or "3 nodes".
 func Count(n int, noun string) string {
@@ -29,11 +26,7 @@ func CountWith(n int, one, many string) string {
 
 // Enumerate returns a list such as "a, b and c".
 func Enumerate(words []string, conjunction string) string {
-	last := len(words) - 1
-	if last < 1 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:last], ", ") + " " + conjunction + " " + words[last]
+	return english.WordSeries(words, conjunction)
 }
 
 // List returns the values with commas between them.

@@ -3,13 +3,14 @@ package terminal
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
+	"github.com/fvbommel/sortorder"
 
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 )
@@ -177,61 +178,14 @@ func WallTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// Size formats a number of bytes with one decimal, such as 20.0 MiB.
-func Size(n uint64) string {
-	switch {
-	case n >= 1<<30:
-		return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
-	case n >= 1<<20:
-		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
-	}
-	return fmt.Sprintf("%d KiB", (n+1023)>>10)
-}
-
-// FormatSize formats the size of a volume, rounded down, such as 60 GiB or 1.5 GiB.
-func FormatSize(size uint64) string {
-	const tenth = 10
-	for _, unit := range []struct {
-		shift uint
-		name  string
-	}{{40, " TiB"}, {30, " GiB"}} {
-		if size >= 1<<unit.shift {
-			number := math.Floor(float64(size)/float64(uint64(1)<<unit.shift)*tenth) / tenth
-			return strconv.FormatFloat(number, 'f', -1, 64) + unit.name
-		}
-	}
-	return strconv.FormatUint(size>>20, 10) + " MiB"
-}
+// Size formats a number of bytes with three digits, such as 20.0 GiB.
+func Size(n uint64) string { return humanize.IBytesN(n, 3) }
 
 // Screen is the number of lines to which output on a terminal is shortened: the height of a serial console.
 const Screen = 24
 
 // CompareNames compares names in natural order: n2 comes before n10.
-func CompareNames(a, b string) int {
-	for x, y := a, b; x != "" && y != ""; {
-		one, other := leadingPart(x), leadingPart(y)
-		x, y = x[len(one):], y[len(other):]
-		if endsInDigit(one) && endsInDigit(other) {
-			one, other = strings.TrimLeft(one, "0"), strings.TrimLeft(other, "0")
-			if len(one) != len(other) {
-				return len(one) - len(other)
-			}
-		}
-		if one != other {
-			return strings.Compare(one, other)
-		}
-	}
-	return cmp.Or(len(a)-len(b), strings.Compare(a, b))
-}
-
-// leadingPart returns the digits, or the other characters, with which a text begins.
-func leadingPart(text string) string {
-	end := 1
-	for end < len(text) && endsInDigit(text[:end+1]) == endsInDigit(text[:1]) {
-		end++
-	}
-	return text[:end]
-}
+func CompareNames(a, b string) int { return sortorder.NaturalCompare(a, b) }
 
 // Names returns a sorted list for use in a sentence, such as "n2 and n10". word is the conjunction. A long
 // list is cut: "n1, n2, n3 and 2 more".

@@ -13,15 +13,6 @@ func TestFormatDuration(t *testing.T) {
 	}
 }
 
-func TestFormatSize(t *testing.T) {
-	t.Parallel()
-	for size, want := range map[uint64]string{0: "0 MiB", 320 << 20: "320 MiB", 60 << 30: "60 GiB", 3 << 29: "1.5 GiB", 1 << 40: "1 TiB", 1<<30 - 1: "1023 MiB"} {
-		if got := FormatSize(size); got != want {
-			t.Errorf("%d: %s, want %s", size, got, want)
-		}
-	}
-}
-
 func TestNames(t *testing.T) {
 	for names, want := range map[string]string{
 		"": "", "n1": "n1", "n10 n2": "n2 and n10", "b a10 a9 a09": "a9, a09, a10 and b", "n15 n3 n1 n12 n2": "n1, n2, n3 and 2 more",

@@ -1,7 +1,7 @@
 // Package rpc connects processes: nodes with each other over mutual TLS (Raft, node protocol and
 // join on one port), operators and agents with the daemon over a Unix socket. It transports
-// requests and responses without interpreting them. It does not use net/http, because an agent's
-// request may take only milliseconds.
+// requests and responses without interpreting them. It has a framing of its own, because a caller must
+// know whether a request was sent.
 //
 // The other end may run an older version. Requests and responses are therefore encoded by format1.Marshal,
 // and a handler decodes its body by format1.Unmarshal, never by encoding/json.

@@ -123,7 +123,7 @@ func (v View) tile(r row, roles []label, isUp bool) tile {
 		used := max(0, host.Memory-host.FreeMemory)
 		t.Memory = &gauge{
 			Percent: int(min(100, 100*used/host.Memory)),
-			Text:    fmt.Sprintf("Memory: %s of %s allocated", terminal.FormatSize(uint64(used)), terminal.FormatSize(uint64(host.Memory))),
+			Text:    fmt.Sprintf("Memory: %s of %s allocated", terminal.Size(uint64(used)), terminal.Size(uint64(host.Memory))),
 		}
 	}
 	var running, down int

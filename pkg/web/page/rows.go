@@ -136,11 +136,11 @@ func (v View) serviceFields(s status.Service) []field {
 	}
 	if space := volume.SpaceOf.Of(s.Extra); space != nil {
 		usage := space.Usage()
-		add("Volume", fmt.Sprintf("%s, %.0f%% used", terminal.FormatSize(space.Size), math.Floor(100*usage)), usage >= volume.UsageWarning)
+		add("Volume", fmt.Sprintf("%s, %.0f%% used", terminal.Size(space.Size), math.Floor(100*usage)), usage >= volume.UsageWarning)
 	}
 	if c := s.Cache; c != nil {
 		if c.State == status.CacheWorking {
-			add("Cache", fmt.Sprintf("serves %.0f%% of the reads, %s of %s used", 100*c.HitRate, terminal.FormatSize(c.Used), terminal.FormatSize(c.Size)), false)
+			add("Cache", fmt.Sprintf("serves %.0f%% of the reads, %s of %s used", 100*c.HitRate, terminal.Size(c.Used), terminal.Size(c.Size)), false)
 		} else {
 			add("Cache", c.State+": "+c.Reason, true)
 		}
