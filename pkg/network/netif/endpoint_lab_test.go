@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/packet"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
@@ -58,7 +59,7 @@ func TestTaggedEndpoint(t *testing.T) {
 					const priority = 5 << 13
 					frame = slices.Insert(frame, 12, binary.BigEndian.AppendUint16([]byte{0x81, 0}, priority|vlan)...)
 				}
-				_, _ = requests.WriteTo(frame, &packet.Addr{HardwareAddr: broadcast})
+				_, _ = requests.WriteTo(frame, &packet.Addr{HardwareAddr: ethernet.Broadcast})
 			}
 		}
 	}()

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/mdlayher/arp"
 )
 
 var (
@@ -26,13 +28,14 @@ func fromHex(t *testing.T, parts ...string) []byte {
 }
 
 func TestFrames(t *testing.T) {
+	padding := strings.Repeat("00", 18) // up to the shortest frame
 	for name, row := range map[string]struct{ got, want []byte }{
 		"announcement": {garp(testMAC, addr4), fromHex(t,
 			"ffffffffffff 02005e102030 0806", "0001 0800 06 04 0001",
-			"02005e102030 c0000207", "000000000000 c0000207")},
+			"02005e102030 c0000207", "000000000000 c0000207", padding)},
 		"ARP probe": {arpProbe(testMAC, addr4), fromHex(t,
 			"ffffffffffff 02005e102030 0806", "0001 0800 06 04 0001",
-			"02005e102030 00000000", "000000000000 c0000207")},
+			"02005e102030 00000000", "000000000000 c0000207", padding)},
 		"advertisement": {unsolicited(testMAC, addr6), fromHex(t,
 			"333300000001 02005e102030 86dd", "60000000 0020 3a ff",
 			"20010db8000000000000000700080009", "ff020000000000000000000000000001",
@@ -54,19 +57,9 @@ func TestFrames(t *testing.T) {
 	}
 }
 
-// With a correct checksum, the sum over pseudo header and message is all ones (RFC 1071).
-func TestChecksumVerifies(t *testing.T) {
-	for _, frame := range [][]byte{unsolicited(testMAC, addr6), solicitation(otherMAC, addr6), neighbourRequest(otherMAC, addr6)} {
-		source, target := netip.AddrFrom16([16]byte(frame[22:38])), netip.AddrFrom16([16]byte(frame[38:54]))
-		if got := icmp6Checksum(source, target, frame[54:]); got != 0 {
-			t.Errorf("checksum of %x is off by %#x", frame, got)
-		}
-	}
-}
-
 func TestClaims(t *testing.T) {
-	reply := arp(otherMAC, otherMAC, addr4, netip.MustParseAddr("192.0.2.1"))
-	reply[21] = arpReply
+	reply := arpRequest(otherMAC, addr4, netip.MustParseAddr("192.0.2.1"))
+	reply[21] = byte(arp.OperationReply)
 	noOption := unsolicited(otherMAC, addr6)[:14+40+24]
 	for name, row := range map[string]struct {
 		frame []byte

@@ -10,8 +10,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/packet"
 	"golang.org/x/net/bpf"
+	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
 )
 
@@ -59,7 +61,7 @@ func (e Endpoint) Reaches(ctx context.Context, addr netip.Addr) (bool, error) {
 func (e Endpoint) ReachesAt(ctx context.Context, addr netip.Addr, expected net.HardwareAddr) (bool, error) {
 	mac, err := e.findClaimant(ctx, addr.Unmap(), expected, func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
-			return arp(link.HardwareAddr, link.HardwareAddr, e.sourceAddress(link, addr), addr)
+			return arpRequest(link.HardwareAddr, e.sourceAddress(link, addr), addr)
 		}
 		return neighbourRequest(link.HardwareAddr, addr)
 	})
@@ -108,7 +110,7 @@ var onlyAdvertisements = func() []bpf.RawInstruction {
 		bpf.LoadAbsolute{Off: nextHeader, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_ICMPV6, SkipTrue: 3},
 		bpf.LoadAbsolute{Off: icmpType, Size: 1},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: icmpAdvertisement, SkipTrue: 1},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: uint32(ipv6.ICMPTypeNeighborAdvertisement), SkipTrue: 1},
 		bpf.RetConstant{Val: maxFrame},
 		bpf.RetConstant{Val: 0},
 	})
@@ -127,7 +129,7 @@ const (
 // attempts returns the frames of one query. The request to all hosts stays as the last resort, because a container keeps its
 // hardware address until its next start when the configured one changes.
 func attempts(toAll []byte, expected net.HardwareAddr) [][]byte {
-	if len(expected) != len(broadcast) {
+	if len(expected) != len(ethernet.Broadcast) {
 		return slices.Repeat([][]byte{toAll}, probes)
 	}
 	toOne := slices.Concat(expected, toAll[len(expected):]) // an IPv6 packet keeps its multicast address (RFC 6085)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mdlayher/ethernet"
 	"github.com/mdlayher/packet"
 )
 
@@ -51,7 +52,7 @@ func Wake(mac net.HardwareAddr, links []netip.Addr) error {
 // broadcastsTo reports whether a broadcast on an interface reaches one of the addresses.
 func broadcastsTo(link net.Interface, to []netip.Addr) bool {
 	const needed = net.FlagUp | net.FlagBroadcast
-	if link.Flags&needed != needed || len(link.HardwareAddr) != len(broadcast) {
+	if link.Flags&needed != needed || len(link.HardwareAddr) != len(ethernet.Broadcast) {
 		return false
 	}
 	own, _ := link.Addrs() // an interface that has just disappeared has none
@@ -70,7 +71,7 @@ func sendWake(link net.Interface, mac net.HardwareAddr) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(wakeTimeout)); err != nil {
 		return fmt.Errorf("set deadline on %s: %w", link.Name, err)
 	}
-	if _, err := conn.WriteTo(wakeFrame(link.HardwareAddr, mac), &packet.Addr{HardwareAddr: broadcast}); err != nil {
+	if _, err := conn.WriteTo(wakeFrame(link.HardwareAddr, mac), &packet.Addr{HardwareAddr: ethernet.Broadcast}); err != nil {
 		return fmt.Errorf("send on %s: %w", link.Name, err)
 	}
 	return nil
@@ -79,5 +80,5 @@ func sendWake(link net.Interface, mac net.HardwareAddr) error {
 // wakeFrame returns a magic packet: six bytes of 0xff, and then the card's address sixteen times.
 func wakeFrame(from, card net.HardwareAddr) []byte {
 	const repetitions = 16
-	return slices.Concat(ethernet(broadcast, from, etherWakeOnLAN), broadcast, bytes.Repeat(card, repetitions))
+	return frameOf(ethernet.Broadcast, from, etherWakeOnLAN, slices.Concat(ethernet.Broadcast, bytes.Repeat(card, repetitions)))
 }
