@@ -2,11 +2,12 @@
 package cibxml
 
 import (
-	"encoding/xml"
 	"fmt"
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/beevik/etree"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -18,16 +19,13 @@ const (
 )
 
 // Element is a CIB, or a part of one.
-type Element struct {
-	XMLName  xml.Name
-	Attrs    []xml.Attr `xml:",any,attr"`
-	Comment  string     `xml:",comment"`
-	Children []*Element `xml:",any"`
-}
+type Element etree.Element
+
+func (e *Element) tree() *etree.Element { return (*etree.Element)(e) }
 
 // New returns an element with attributes, given as alternating names and values.
 func New(name string, attrs ...string) *Element {
-	e := &Element{XMLName: xml.Name{Local: name}}
+	e := (*Element)(etree.NewElement(name))
 	for pair := range slices.Chunk(attrs, 2) {
 		e.Set(pair[0], pair[1])
 	}
@@ -36,49 +34,65 @@ func New(name string, attrs ...string) *Element {
 
 // Parse reads the output of `cibadmin --query`.
 func Parse(text []byte) (*Element, error) {
-	var cib Element
-	if err := xml.Unmarshal(text, &cib); err != nil {
+	document := etree.NewDocument()
+	document.ReadSettings.ValidateInput = true
+	if err := document.ReadFromBytes(text); err != nil {
 		return nil, fmt.Errorf("read the CIB: %w", err)
 	}
+	cib := (*Element)(document.Root())
 	if cib.Name() != "cib" {
 		return nil, fmt.Errorf("read the CIB: it begins with <%s>, expected <cib>", cib.Name())
 	}
-	return &cib, nil
+	return cib, nil
 }
 
 // Text returns the element as XML.
-func (e *Element) Text() ([]byte, error) { return xml.Marshal(e) }
+func (e *Element) Text() ([]byte, error) {
+	document := etree.NewDocumentWithRoot(e.tree().Copy())
+	document.WriteSettings.CanonicalAttrVal = true // a line break in a value would otherwise become a space
+	return document.WriteToBytes()
+}
 
 // Name returns the name of the element.
-func (e *Element) Name() string { return e.XMLName.Local }
+func (e *Element) Name() string { return e.Tag }
 
-// Attr returns the value of an attribute, or "".
-func (e *Element) Attr(name string) string {
-	for _, a := range e.Attrs {
-		if a.Name.Local == name {
-			return a.Value
-		}
-	}
-	return ""
-}
+// Value returns the value of an attribute, or "".
+func (e *Element) Value(name string) string { return e.tree().SelectAttrValue(name, "") }
 
 // Set adds or replaces an attribute.
-func (e *Element) Set(name, value string) {
-	e.Attrs = slices.DeleteFunc(e.Attrs, func(a xml.Attr) bool { return a.Name.Local == name })
-	e.Attrs = append(e.Attrs, xml.Attr{Name: xml.Name{Local: name}, Value: value})
+func (e *Element) Set(name, value string) { e.tree().CreateAttr(name, value) }
+
+// Children returns the elements directly below e.
+func (e *Element) Children() []*Element {
+	var all []*Element
+	for child := range e.tree().ChildElementsSeq() {
+		all = append(all, (*Element)(child))
+	}
+	return all
 }
 
-// All returns the elements with a name, at any depth below e.
+// Add moves elements to the end of e, and returns e.
+func (e *Element) Add(children ...*Element) *Element {
+	for _, child := range children {
+		e.tree().AddChild(child.tree())
+	}
+	return e
+}
+
+// Remove removes a child.
+func (e *Element) Remove(child *Element) { e.tree().RemoveChild(child.tree()) }
+
+// All returns the elements with a name, at any depth below e, in the order of the document.
 func (e *Element) All(name string) iter.Seq[*Element] {
 	return func(yield func(*Element) bool) { e.visit(name, yield) }
 }
 
 func (e *Element) visit(name string, yield func(*Element) bool) bool {
-	for _, child := range e.Children {
-		if child.Name() == name && !yield(child) {
+	for child := range e.tree().ChildElementsSeq() {
+		if child.Tag == name && !yield((*Element)(child)) {
 			return false
 		}
-		if !child.visit(name, yield) {
+		if !(*Element)(child).visit(name, yield) {
 			return false
 		}
 	}
@@ -96,7 +110,7 @@ func (e *Element) Section(name string) *Element {
 // ByID returns the element with a name and an ID below e, or nil.
 func (e *Element) ByID(name, id string) *Element {
 	for found := range e.All(name) {
-		if found.Attr("id") == id {
+		if found.Value("id") == id {
 			return found
 		}
 	}
@@ -106,7 +120,7 @@ func (e *Element) ByID(name, id string) *Element {
 // Pairs returns the nvpairs in those children of e that have a name, such as meta_attributes.
 func (e *Element) Pairs(set string) []*Element {
 	var pairs []*Element
-	for _, child := range e.Children {
+	for _, child := range e.Children() {
 		if child.Name() == set {
 			pairs = slices.AppendSeq(pairs, child.All("nvpair"))
 		}
@@ -116,8 +130,8 @@ func (e *Element) Pairs(set string) []*Element {
 
 func valueIn(pairs []*Element, name string) string {
 	for _, pair := range pairs {
-		if pair.Attr("name") == name {
-			return pair.Attr("value")
+		if pair.Value("name") == name {
+			return pair.Value("value")
 		}
 	}
 	return ""
@@ -133,10 +147,13 @@ func (e *Element) Property(name string) string {
 
 // Without returns a copy that lacks some elements, and all comments.
 func (e *Element) Without(removed []*Element) *Element {
-	rest := &Element{XMLName: e.XMLName, Attrs: slices.Clone(e.Attrs)}
-	for _, child := range e.Children {
+	rest := New(e.Tag)
+	for _, attribute := range e.Attr {
+		rest.Set(attribute.FullKey(), attribute.Value)
+	}
+	for _, child := range e.Children() {
 		if !slices.Contains(removed, child) {
-			rest.Children = append(rest.Children, child.Without(removed))
+			rest.Add(child.Without(removed))
 		}
 	}
 	return rest
@@ -146,8 +163,8 @@ func (e *Element) Without(removed []*Element) *Element {
 // have chosen that ID.
 func (e *Element) ResourceOf(agent string, service core.ServiceName) string {
 	for p := range e.Section("resources").All("primitive") {
-		if p.Attr("provider") == "keepone" && p.Attr("type") == agent && p.Parameter("service") == string(service) {
-			return p.Attr("id")
+		if p.Value("provider") == "keepone" && p.Value("type") == agent && p.Parameter("service") == string(service) {
+			return p.Value("id")
 		}
 	}
 	return ""
@@ -161,13 +178,13 @@ func (e *Element) IsOurs(resource string) bool {
 			continue
 		}
 		primitives := slices.AppendSeq([]*Element{found}, found.All("primitive"))
-		return slices.ContainsFunc(primitives, func(p *Element) bool { return p.Attr("provider") == "keepone" })
+		return slices.ContainsFunc(primitives, func(p *Element) bool { return p.Value("provider") == "keepone" })
 	}
 	return false
 }
 
 // HasDates reports whether the scheduler's decisions can change without a change of the CIB.
-func (e *Element) HasDates() bool { return len(e.Section("date_expression").Attrs) > 0 }
+func (e *Element) HasDates() bool { return len(e.Section("date_expression").Attr) > 0 }
 
 // AddPromotionScores adds the scores that the agent of a volume publishes once it is started. Otherwise a volume that the
 // scheduler starts could not be promoted.
@@ -175,10 +192,10 @@ func (e *Element) AddPromotionScores(services []core.ServiceName) {
 	for attributes := range e.Section("status").All("instance_attributes") {
 		for _, service := range services {
 			volume := e.ResourceOf(VolumeAgent, service)
-			score := valueIn(attributes.Children, core.ElectionAttribute(service))
+			score := valueIn(attributes.Children(), core.ElectionAttribute(service))
 			isEligible := score != "" && score != "0" && !strings.HasPrefix(score, "-")
-			if name := "master-" + volume; volume != "" && isEligible && valueIn(attributes.Children, name) == "" {
-				attributes.Children = append(attributes.Children, New("nvpair", "id", attributes.Attr("id")+"-"+name, "name", name, "value", score))
+			if name := "master-" + volume; volume != "" && isEligible && valueIn(attributes.Children(), name) == "" {
+				attributes.Add(New("nvpair", "id", attributes.Value("id")+"-"+name, "name", name, "value", score))
 			}
 		}
 	}

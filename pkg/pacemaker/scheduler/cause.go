@@ -150,13 +150,13 @@ func command(words ...string) string {
 func properties(cib *cibxml.Element) []setting {
 	var found []setting
 	for _, pair := range cib.Section("crm_config").Pairs("cluster_property_set") {
-		if name := pair.Attr("name"); slices.Contains(restrictingProperties, name) {
-			found = append(found, setting{pair, fmt.Sprintf("Pacemaker's property %s is %s", name, pair.Attr("value")), command("pcs", "property", "unset", name)})
+		if name := pair.Value("name"); slices.Contains(restrictingProperties, name) {
+			found = append(found, setting{pair, fmt.Sprintf("Pacemaker's property %s is %s", name, pair.Value("value")), command("pcs", "property", "unset", name)})
 		}
 	}
 	for _, pair := range cib.Section("rsc_defaults").Pairs("meta_attributes") {
-		if name := pair.Attr("name"); slices.Contains(restrictingOptions, name) {
-			fact := fmt.Sprintf("the resource defaults have %s=%s", name, pair.Attr("value"))
+		if name := pair.Value("name"); slices.Contains(restrictingOptions, name) {
+			fact := fmt.Sprintf("the resource defaults have %s=%s", name, pair.Value("value"))
 			found = append(found, setting{pair, fact, command("pcs", "resource", "defaults", "update", name+"=")})
 		}
 	}
@@ -167,15 +167,15 @@ func resourceOptions(cib *cibxml.Element) []setting {
 	var found []setting
 	for _, kind := range []string{"clone", "group", "primitive"} {
 		for resource := range cib.Section("resources").All(kind) {
-			id := resource.Attr("id")
+			id := resource.Value("id")
 			for _, pair := range resource.Pairs("meta_attributes") {
-				name := pair.Attr("name")
+				name := pair.Value("name")
 				if !slices.Contains(restrictingOptions, name) {
 					continue
 				}
 				// pcs changes only the first set of a resource's options, and crm_resource any.
 				remove := command("crm_resource", "--resource", id, "--meta", "--delete-parameter", name)
-				found = append(found, setting{pair, fmt.Sprintf("the resource %s has %s=%s", id, name, pair.Attr("value")), remove})
+				found = append(found, setting{pair, fmt.Sprintf("the resource %s has %s=%s", id, name, pair.Value("value")), remove})
 			}
 		}
 	}
@@ -184,18 +184,18 @@ func resourceOptions(cib *cibxml.Element) []setting {
 
 func nodeAttributes(cib *cibxml.Element) []setting {
 	var found []setting
-	for _, node := range cib.Section("nodes").Children {
-		host := node.Attr("uname")
+	for _, node := range cib.Section("nodes").Children() {
+		host := node.Value("uname")
 		for _, pair := range node.Pairs("instance_attributes") {
-			if pair.Attr("name") == "maintenance" && !isFalse(pair.Attr("value")) {
+			if pair.Value("name") == "maintenance" && !isFalse(pair.Value("value")) {
 				found = append(found, setting{pair, host + " is in maintenance", command("pcs", "node", "unmaintenance", host)})
 			}
 		}
 	}
 	for node := range cib.Section("status").All("node_state") {
-		host := node.Attr("uname")
+		host := node.Value("uname")
 		for pair := range node.Section("transient_attributes").All("nvpair") {
-			if operation, isCount := strings.CutPrefix(pair.Attr("name"), "fail-count-"); isCount {
+			if operation, isCount := strings.CutPrefix(pair.Value("name"), "fail-count-"); isCount {
 				resource, _, _ := strings.Cut(operation, "#")
 				found = append(found, setting{pair, fmt.Sprintf("%s has failed on %s", resource, host), command("pcs", "resource", "cleanup", resource)})
 			}
@@ -206,9 +206,9 @@ func nodeAttributes(cib *cibxml.Element) []setting {
 
 func constraints(cib *cibxml.Element) []setting {
 	var found []setting
-	for _, c := range cib.Section("constraints").Children {
+	for _, c := range cib.Section("constraints").Children() {
 		if !isPartOfSetup(cib, c) {
-			found = append(found, setting{c, describeConstraint(c), command("pcs", "constraint", "delete", c.Attr("id"))})
+			found = append(found, setting{c, describeConstraint(c), command("pcs", "constraint", "delete", c.Value("id"))})
 		}
 	}
 	return found
@@ -218,25 +218,25 @@ func constraints(cib *cibxml.Element) []setting {
 func isPartOfSetup(cib, c *cibxml.Element) bool {
 	switch c.Name() {
 	case "rsc_order":
-		return cib.IsOurs(c.Attr("first")) && cib.IsOurs(c.Attr("then"))
+		return cib.IsOurs(c.Value("first")) && cib.IsOurs(c.Value("then"))
 	case "rsc_colocation":
-		isNegative := strings.HasPrefix(c.Attr("score"), "-")
-		return cib.IsOurs(c.Attr("rsc")) && cib.IsOurs(c.Attr("with-rsc")) && !isNegative
+		isNegative := strings.HasPrefix(c.Value("score"), "-")
+		return cib.IsOurs(c.Value("rsc")) && cib.IsOurs(c.Value("with-rsc")) && !isNegative
 	}
-	return strings.HasPrefix(c.Section("expression").Attr("attribute"), core.ElectionAttribute(""))
+	return strings.HasPrefix(c.Section("expression").Value("attribute"), core.ElectionAttribute(""))
 }
 
 func describeConstraint(c *cibxml.Element) string {
-	subject := "the constraint " + c.Attr("id")
-	resource, node := c.Attr("rsc"), c.Attr("node")
+	subject := "the constraint " + c.Value("id")
+	resource, node := c.Value("rsc"), c.Value("node")
 	switch {
 	case c.Name() == "rsc_colocation" && resource != "":
-		return fmt.Sprintf("%s ties the place of %s to that of %s", subject, resource, c.Attr("with-rsc"))
-	case c.Name() == "rsc_order" && c.Attr("first") != "":
-		return fmt.Sprintf("%s makes %s wait for %s", subject, c.Attr("then"), c.Attr("first"))
+		return fmt.Sprintf("%s ties the place of %s to that of %s", subject, resource, c.Value("with-rsc"))
+	case c.Name() == "rsc_order" && c.Value("first") != "":
+		return fmt.Sprintf("%s makes %s wait for %s", subject, c.Value("then"), c.Value("first"))
 	case c.Name() != "rsc_location" || node == "" || resource == "":
 		return subject + " does not allow it"
-	case strings.HasPrefix(c.Attr("score"), "-"):
+	case strings.HasPrefix(c.Value("score"), "-"):
 		return fmt.Sprintf("%s keeps %s off %s", subject, resource, node)
 	}
 	return fmt.Sprintf("%s keeps %s on %s", subject, resource, node)

@@ -101,12 +101,12 @@ func monitorsOf(cib *cibxml.Element, resource, host string) []string {
 	var intervals []string
 	for node := range cib.Section("status").All("node_state") {
 		history := node.ByID("lrm_resource", resource)
-		if node.Attr("uname") != host || history == nil {
+		if node.Value("uname") != host || history == nil {
 			continue
 		}
 		for op := range history.All("lrm_rsc_op") {
-			if op.Attr("operation") == "monitor" && op.Attr("interval") != "0" {
-				intervals = append(intervals, op.Attr("interval"))
+			if op.Value("operation") == "monitor" && op.Value("interval") != "0" {
+				intervals = append(intervals, op.Value("interval"))
 			}
 		}
 	}
@@ -117,8 +117,8 @@ func monitorsOf(cib *cibxml.Element, resource, host string) []string {
 func wantedMonitors(cib *cibxml.Element, resource string) int {
 	count := 0
 	for op := range cib.Section("resources").ByID("primitive", resource).All("op") {
-		isForOtherNodes := op.Attr("role") == "Unpromoted" || op.Attr("role") == "Slave" || op.Attr("role") == "Stopped"
-		if op.Attr("name") == "monitor" && !isForOtherNodes {
+		isForOtherNodes := op.Value("role") == "Unpromoted" || op.Value("role") == "Slave" || op.Value("role") == "Stopped"
+		if op.Value("name") == "monitor" && !isForOtherNodes {
 			count++
 		}
 	}
@@ -129,24 +129,24 @@ func wantedMonitors(cib *cibxml.Element, resource string) int {
 func (c Cluster) healthy() *cibxml.Element {
 	var passing []*cibxml.Element
 	for pair := range c.cib.Section("nodes").All("nvpair") {
-		if pair.Attr("name") == "standby" { // a drain
+		if pair.Value("name") == "standby" { // a drain
 			passing = append(passing, pair)
 		}
 	}
 	cib := c.cib.Without(append(passing, c.cib.Section("status")))
 	cib.Set("have-quorum", "1")
 	nodes, status := cib.Section("nodes"), cibxml.New("status")
-	cib.Children = append(cib.Children, status)
+	cib.Add(status)
 	for i, node := range c.spec.Nodes {
 		host := c.hostOf(node.Name)
-		at := slices.IndexFunc(nodes.Children, func(n *cibxml.Element) bool { return n.Attr("uname") == host })
+		at := slices.IndexFunc(nodes.Children(), func(n *cibxml.Element) bool { return n.Value("uname") == host })
 		if at < 0 {
 			const unusedID = 1_000_000
-			at = len(nodes.Children)
-			nodes.Children = append(nodes.Children, cibxml.New("node", "id", strconv.Itoa(unusedID+i), "uname", host))
+			at = len(nodes.Children())
+			nodes.Add(cibxml.New("node", "id", strconv.Itoa(unusedID+i), "uname", host))
 		}
-		id := nodes.Children[at].Attr("id")
-		status.Children = append(status.Children, c.onlineNode(node.Name, id, host))
+		id := nodes.Children()[at].Value("id")
+		status.Add(c.onlineNode(node.Name, id, host))
 		cib.Set("dc-uuid", id)
 	}
 	cib.AddPromotionScores(c.services())
@@ -157,12 +157,10 @@ func (c Cluster) onlineNode(node core.NodeName, id, host string) *cibxml.Element
 	attributes := cibxml.New("instance_attributes", "id", "status-"+id)
 	for _, service := range c.services() {
 		if name := core.ElectionAttribute(service); c.spec.MayHold(node, service) {
-			attributes.Children = append(attributes.Children, cibxml.New("nvpair", "id", "status-"+id+"-"+name, "name", name, "value", "100"))
+			attributes.Add(cibxml.New("nvpair", "id", "status-"+id+"-"+name, "name", name, "value", "100"))
 		}
 	}
-	transient := cibxml.New("transient_attributes", "id", id)
-	transient.Children = []*cibxml.Element{attributes}
+	transient := cibxml.New("transient_attributes", "id", id).Add(attributes)
 	state := cibxml.New("node_state", "id", id, "uname", host, "in_ccm", "true", "crmd", "online", "join", "member", "expected", "member")
-	state.Children = []*cibxml.Element{transient}
-	return state
+	return state.Add(transient)
 }

@@ -39,7 +39,7 @@ func (c Cluster) DependsOnTime() bool { return c.cib.HasDates() }
 // sparesVMs reports whether keepone's fence device gives a silent node time to return.
 func (c Cluster) sparesVMs() bool {
 	for device := range c.cib.Section("resources").All("primitive") {
-		if value := device.Parameter("spare_vms"); device.Attr("type") == core.FenceAgent && value != "" {
+		if value := device.Parameter("spare_vms"); device.Value("type") == core.FenceAgent && value != "" {
 			return !isFalse(value)
 		}
 	}

@@ -20,7 +20,7 @@ type Request struct {
 
 // Obstacle returns why Pacemaker would not carry out a request. The cause is empty if it would.
 func (c Cluster) Obstacle(ctx context.Context, r Request) (whatif.Placement, error) {
-	if isFalse(c.cib.Attr("have-quorum")) && r.Kind != core.RequestStop {
+	if isFalse(c.cib.Value("have-quorum")) && r.Kind != core.RequestStop {
 		return whatif.Placement{Cause: "corosync has no quorum", Remedy: restoreVotes}, nil
 	}
 	q := question{original: c.cib}
@@ -91,8 +91,8 @@ func (c Cluster) withRequest(ctx context.Context, r Request) (*cibxml.Element, e
 
 // hostOf returns Pacemaker's name of a node.
 func (c Cluster) hostOf(node core.NodeName) string {
-	for _, n := range c.cib.Section("nodes").Children {
-		if host := n.Attr("uname"); core.NodeFromHostName(host) == node {
+	for _, n := range c.cib.Section("nodes").Children() {
+		if host := n.Value("uname"); core.NodeFromHostName(host) == node {
 			return host
 		}
 	}

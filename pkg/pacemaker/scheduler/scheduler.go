@@ -117,11 +117,11 @@ func (o outcome) canFence(host string) bool {
 	isUnusable := func(device string) bool { return !o.isUsable(strings.TrimSpace(device), host) }
 	hasLevels := false
 	for level := range o.cib.All("fencing-level") {
-		if level.Attr("target") != host {
+		if level.Value("target") != host {
 			continue
 		}
 		hasLevels = true
-		if !slices.ContainsFunc(strings.Split(level.Attr("devices"), ","), isUnusable) {
+		if !slices.ContainsFunc(strings.Split(level.Value("devices"), ","), isUnusable) {
 			return true
 		}
 	}
@@ -131,7 +131,7 @@ func (o outcome) canFence(host string) bool {
 // isUsable reports whether a fence device is meant for a node, and is neither disabled nor banned from all other nodes.
 func (o outcome) isUsable(device, target string) bool {
 	definition := o.cib.ByID("primitive", device)
-	if definition == nil || definition.Attr("class") != "stonith" {
+	if definition == nil || definition.Value("class") != "stonith" {
 		return false
 	}
 	isSeparator := func(r rune) bool { return strings.ContainsRune(" ,;\t", r) }

@@ -22,8 +22,8 @@ func Correct(cib []byte) (resources []byte, differences []string, err error) {
 		differences = append(differences, "a group stands before the clones, so `pcs resource refresh` may restart its service. Run "+correctCommand)
 	}
 	var renamed []string
-	for _, resource := range section.Children {
-		if id := resource.Attr("id"); tree.IsOurs(id) && renameMetaAttributes(resource) {
+	for _, resource := range section.Children() {
+		if id := resource.Value("id"); tree.IsOurs(id) && renameMetaAttributes(resource) {
 			renamed = append(renamed, id)
 		}
 	}
@@ -39,8 +39,8 @@ func Correct(cib []byte) (resources []byte, differences []string, err error) {
 func putClonesFirst(cib, section *cibxml.Element) bool {
 	var clones, others []*cibxml.Element
 	hasSeenGroup, isLate := false, false
-	for _, resource := range section.Children {
-		isOurs := cib.IsOurs(resource.Attr("id"))
+	for _, resource := range section.Children() {
+		isOurs := cib.IsOurs(resource.Value("id"))
 		if isOurs && resource.Name() == "clone" {
 			clones = append(clones, resource)
 			isLate = isLate || hasSeenGroup
@@ -50,22 +50,22 @@ func putClonesFirst(cib, section *cibxml.Element) bool {
 		hasSeenGroup = hasSeenGroup || (isOurs && resource.Name() == "group")
 	}
 	if isLate {
-		section.Children = slices.Concat(clones, others)
+		section.Add(slices.Concat(clones, others)...)
 	}
 	return isLate
 }
 
 // renameMetaAttributes gives the set of an older setup its usual name, and merges it with a set that has that name already.
 func renameMetaAttributes(resource *cibxml.Element) bool {
-	id := resource.Attr("id")
+	id := resource.Value("id")
 	usualID := metaAttributes(id)[0].ID
 	old := resource.ByID("meta_attributes", id+"-meta")
 	if old == nil {
 		return false
 	}
 	if second := resource.ByID("meta_attributes", usualID); second != nil {
-		old.Children = append(old.Children, second.Children...)
-		resource.Children = slices.DeleteFunc(resource.Children, func(child *cibxml.Element) bool { return child == second })
+		old.Add(second.Children()...)
+		resource.Remove(second)
 	}
 	old.Set("id", usualID)
 	return true
