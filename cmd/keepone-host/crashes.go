@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 )
 
@@ -52,11 +53,8 @@ func (p *crashPublisher) publish(now time.Time) error {
 	if err != nil || string(text) == p.published {
 		return err
 	}
-	if err := os.WriteFile(p.list+".new", text, 0o644); err != nil { //nolint:gosec // OpenNebula's user reads it
+	if err := atomicfile.Write(p.list, text, 0o644); err != nil { // OpenNebula's user reads it
 		return errors.Join(err, p.withdraw())
-	}
-	if err := os.Rename(p.list+".new", p.list); err != nil {
-		return err
 	}
 	if slices.ContainsFunc(crashes, func(c libvirt.Crash) bool { return c.Since == libvirt.StillDown }) {
 		err = os.WriteFile(p.mark, nil, 0o600)

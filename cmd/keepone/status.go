@@ -14,6 +14,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
@@ -96,10 +97,8 @@ func watchStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, ou
 			fmt.Fprint(c.Out, "\x1b[H\x1b[2J") // clear the screen
 		}
 		fmt.Fprint(c.Out, page.String())
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, interval) != nil {
 			return nil
-		case <-time.After(interval):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -171,10 +172,8 @@ func retryUntilSettled(ctx context.Context, query func() error) error {
 		if !maySettle || time.Since(began) >= timeout {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, interval) != nil {
 			return ctx.Err()
-		case <-time.After(interval):
 		}
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
@@ -145,7 +145,8 @@ func (a *agent) validate() error {
 // fence performs the actions off and reboot. The FenceAgentAPI counts a reboot as successful once the node was
 // off. A failure to power it on is reported and does not change the result.
 func (a *agent) fence(ctx context.Context) error {
-	if err := sleep(ctx, a.Delay); err != nil {
+	if clock.Pause(ctx, a.Delay) != nil {
+		err := context.Cause(ctx)
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.PowerTimeout)
@@ -326,16 +327,4 @@ func (a *agent) openSealed(spec core.BMCSpec) (bmc, error) {
 		return nil, err
 	}
 	return fence.OpenPinned(spec, id.Unseal, pins)
-}
-
-// sleep waits for the duration, or returns the reason why ctx was cancelled.
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

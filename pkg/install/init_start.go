@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/install/remote"
@@ -41,13 +42,11 @@ func awaitLeader(ctx context.Context, c *console.Console) error {
 		if err == nil && status.Quorum && status.Leader != "" {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, 300*time.Millisecond) != nil {
 			if err == nil {
 				err = console.ErrNoQuorum
 			}
 			return fmt.Errorf("%w: keeponed has not become the leader of its new cluster after %s: %w. `journalctl -u keeponed` shows why", console.ErrFailed, electionTimeout, err)
-		case <-time.After(300 * time.Millisecond):
 		}
 	}
 }

@@ -90,10 +90,8 @@ func (a *App) catchUp(ctx context.Context) error {
 			a.syncClusterTime(ctx)
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, between) != nil {
 			return ctx.Err()
-		case <-time.After(between):
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 const (
@@ -148,7 +150,10 @@ func (b *BMC) mayLogin(ctx context.Context) error {
 	if wait > 0 && b.refused != nil {
 		return b.refused
 	}
-	return sleep(ctx, wait)
+	if wait > 0 && clock.Pause(ctx, wait) != nil {
+		return ErrUnreachable
+	}
+	return nil
 }
 
 // begin starts a login.
@@ -173,20 +178,6 @@ func (b *BMC) updateBackoff(err error) {
 	default:
 		b.pause = min(max(2*b.pause, firstPause), lastPause)
 		b.refused, b.notBefore = nil, time.Now().Add(b.pause)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ErrUnreachable
 	}
 }
 

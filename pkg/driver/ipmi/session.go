@@ -10,6 +10,8 @@ import (
 	"os"
 	"strconv"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // Commands, by function and number (IPMI 2.0 appendix G).
@@ -169,7 +171,7 @@ func (s *session) command(ctx context.Context, tries int, function, command byte
 		if !isBusy || tries <= 0 || s.asked >= maxRequests {
 			return answer, err
 		}
-		if sleep(ctx, pause) != nil {
+		if clock.Pause(ctx, pause) != nil {
 			return answer, err
 		}
 		pause = min(2*pause, lastPause)

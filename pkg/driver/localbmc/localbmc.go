@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 )
 
@@ -71,10 +72,8 @@ func Open(ctx context.Context) (BMC, error) {
 		if _, err := os.Stat("/sys/class/ipmi/ipmi0"); err != nil {
 			return BMC{}, ErrNoDevice
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, 100*time.Millisecond) != nil {
 			return BMC{}, ErrNoDevice
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

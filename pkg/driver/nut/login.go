@@ -7,6 +7,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // ErrLoginRefused is returned for an unknown user, a wrong password, and a user without `upsmon secondary`. upsd
@@ -37,10 +39,8 @@ func StayLoggedIn(ctx context.Context, address, ups string, account Account, int
 		}
 		for {
 			deadline.Reset(interval + timeout)
-			select {
-			case <-connected.Done():
+			if clock.Pause(connected, interval) != nil {
 				return connected.Err()
-			case <-time.After(interval):
 			}
 			// withSession limits the size of all responses together, which a long outage would exceed.
 			s.lines = bufio.NewReader(io.LimitReader(s.conn, 1024))

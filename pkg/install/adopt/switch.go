@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // copyStopped stops the old front-end and copies the rest. After an error the old front-end is
@@ -190,10 +192,8 @@ func (a *Adoption) awaitAnswers(ctx context.Context, session string) (Answers, e
 		if err == nil || time.Now().After(end) {
 			return after, err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Second/2) != nil {
 			return after, errors.Join(err, ctx.Err())
-		case <-time.After(time.Second / 2):
 		}
 	}
 }

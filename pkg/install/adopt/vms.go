@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 // VMLocation is the location of a VM according to a front-end.
@@ -113,7 +114,7 @@ func (a *Adoption) hosts(ctx context.Context) []string {
 // vmsOn returns the VMs that a host runs. It logs in there as the old front-end does.
 func (m Machine) vmsOn(ctx context.Context, host string) ([]libvirt.VM, error) {
 	return libvirt.VMs(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
-		out, err := m.Run(ctx, nil, "runuser", "-u", "oneadmin", "--", "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "LogLevel=ERROR", "--", host, script)
+		out, err := m.Run(ctx, nil, ssh.AsOneadmin(host, script)...)
 		return []byte(out), err
 	}))
 }

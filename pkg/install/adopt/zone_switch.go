@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 var (
@@ -129,10 +131,8 @@ func (a *Adoption) awaitLeader(ctx context.Context) error {
 			a.Say("%s is the leader", a.Zone.Servers[i])
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Second) != nil {
 			return fmt.Errorf("the servers were started, but have elected no leader: see oned.log there: %w", errors.Join(results...))
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 const (
@@ -46,8 +47,8 @@ for path in /dev/ipmi0 /sys/firmware/dmi/entries/38-0; do [ ! -e $path ] || echo
 // onHost runs a script on a host, as OpenNebula's drivers do. The options keep ssh from writing to oneadmin's home directory, or
 // staying in the background. timeout stops it also if the connection to the front-end is lost.
 func (a *assessment) onHost(ctx context.Context, name, script string) ([]byte, error) {
-	out, err := a.front.Run(ctx, "timeout", "25", "runuser", "-u", "oneadmin", "--", "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5",
-		"-o", "LogLevel=ERROR", "-o", "ControlPath=none", "-o", "UpdateHostKeys=no", "--", name, script)
+	login := ssh.AsOneadmin(name, script, "ControlPath=none", "UpdateHostKeys=no")
+	out, err := a.front.Run(ctx, append([]string{"timeout", "25"}, login...)...)
 	return []byte(out), err
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/network/netif"
@@ -246,10 +247,8 @@ func await(ctx context.Context, check func(context.Context) error) error {
 		if last == nil || ctx.Err() == nil { // the error of a check that was cancelled says nothing
 			last = err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, pollEvery) != nil {
 			return last
-		case <-time.After(pollEvery):
 		}
 	}
 }

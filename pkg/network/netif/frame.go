@@ -2,6 +2,7 @@ package netif
 
 import (
 	"encoding/binary"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
@@ -13,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The functions that build a frame return nil for an address of the wrong kind, and sending that fails.
+// The functions that build a frame return nil for an address of the wrong kind or length.
 
 const (
 	etherARP  = unix.ETH_P_ARP
@@ -21,6 +22,8 @@ const (
 	// onLinkHopLimit shows receivers that no router has forwarded a packet (RFC 4861 §7.1).
 	onLinkHopLimit = 255
 )
+
+var errAddress = errors.New("an address is not one of Ethernet or IP")
 
 // garp returns an ARP announcement (RFC 5227 §3): a request for the sender's own address. It is a
 // request and not a reply, because all hosts update their tables from it.

@@ -95,7 +95,11 @@ func (e Endpoint) findClaimant(
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
-	who, err := probe(ctx, conn, attempts(e.tagged(request(link, addr)), expected), addr)
+	frame := request(link, addr)
+	if frame == nil {
+		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, errAddress)
+	}
+	who, err := probe(ctx, conn, attempts(e.tagged(frame), expected), addr)
 	if err != nil {
 		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, err)
 	}
@@ -192,6 +196,9 @@ func sendOn(link *net.Interface, a Announcement) error {
 		frame := unsolicited(a.MAC, addr.Unmap())
 		if addr.Unmap().Is4() {
 			frame = garp(a.MAC, addr.Unmap())
+		}
+		if frame == nil {
+			return fmt.Errorf("announce %s on %s: %w", addr, link.Name, errAddress)
 		}
 		if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:6])}); err != nil {
 			return fmt.Errorf("announce %s on %s: %w", addr, link.Name, err)

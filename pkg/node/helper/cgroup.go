@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // FreshCgroup creates an empty cgroup v2 for new processes, and opens it. It removes an old one
@@ -67,10 +69,8 @@ func KillCgroup(ctx context.Context, path string) error {
 		if err == nil && strings.Contains(string(events), "populated 0") && removeCgroup(path) == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, every) != nil {
 			return fmt.Errorf("kill processes in %s: %w", path, ctx.Err())
-		case <-time.After(every):
 		}
 	}
 }

@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // ListName is the list's file at the top of a volume. The container can't see it.
@@ -67,10 +69,8 @@ func (s Start) saveAtCheckpoints(ctx context.Context, recording *recorder, root 
 	}
 	began := time.Now()
 	for i, after := range checkpoints {
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Until(began.Add(after))) != nil {
 			return nil
-		case <-time.After(time.Until(began.Add(after))):
 		}
 		opened := recording.files()
 		isLast := i == len(checkpoints)-1

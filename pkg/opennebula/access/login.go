@@ -8,6 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 // ReachLibvirt returns an error if the front-end can't log in to a host and list its VMs.
@@ -43,13 +44,7 @@ func (e LoginNotTried) Unwrap() error { return e.error }
 
 // Login runs a command on a host of OpenNebula, from the front-end's container.
 func (d *Daemon) Login(ctx context.Context, service core.ServiceName, host, script string) ([]byte, error) {
-	return loginResult(d.FrontEnds.Run(ctx, service, oned.User{}, loginCommand(host, script), nil))
-}
-
-func loginCommand(host, script string) []string {
-	return []string{
-		"runuser", "-u", "oneadmin", "--", "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "LogLevel=ERROR", "--", host, script,
-	}
+	return loginResult(d.FrontEnds.Run(ctx, service, oned.User{}, ssh.AsOneadmin(host, script), nil))
 }
 
 // loginResult returns the output of a loginCommand, and an error unless it has succeeded.

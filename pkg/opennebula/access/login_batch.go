@@ -12,6 +12,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 // A restart queries every host. Most of the work of a login is the helper that enters the container, and a hundred helpers
@@ -129,7 +130,7 @@ func (d *Daemon) runBatch(ctx context.Context, key batchKey, batch *loginBatch) 
 	}
 	ctx, cancel := clock.WithTimeout(ctx, batchTimeout)
 	defer cancel()
-	argv := append([]string{"/bin/sh", "-c", batchScript, "sh"}, loginCommand("HOST", key.script)...)
+	argv := append([]string{"/bin/sh", "-c", batchScript, "sh"}, ssh.AsOneadmin("HOST", key.script)...)
 	err := d.FrontEnds.StreamLowPriority(ctx, key.service, argv, strings.NewReader(hosts.String()), batch)
 	for _, login := range batch.logins {
 		if login.hasResult {

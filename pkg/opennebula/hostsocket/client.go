@@ -11,6 +11,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc/lxcspec"
 )
 
@@ -49,9 +50,7 @@ func Ask(ctx context.Context, dir string, r Request, say func(string)) (Answer, 
 		if time.Since(heard)+pause > away {
 			return Answer{}, fmt.Errorf("keeponed does not respond: it is down on the node of this service, or the cluster document has no opennebula probe for the service: %w", err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if clock.Pause(ctx, pause) != nil {
 			return Answer{}, fmt.Errorf("no response from keeponed: %w: %w", context.Cause(ctx), err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
@@ -173,7 +174,7 @@ func GrowLoop(ctx context.Context, device, path string, size uint64) error {
 		if err != nil || has >= size {
 			return err
 		}
-		if sleep(ctx, loopGrowPause) != nil {
+		if clock.Pause(ctx, loopGrowPause) != nil {
 			return fail(fault.CodeUnknown, "%s has %d MiB instead of %d: its file has %d MiB", device, has>>20, size>>20, file.Size>>20)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
@@ -103,7 +104,7 @@ func attach(ctx context.Context, path string) (*Loop, error) {
 		if !errors.Is(err, unix.EBUSY) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENXIO) {
 			return nil, fmt.Errorf("configure loop device: %w", err)
 		}
-		if err := sleep(ctx, loopPause); err != nil {
+		if err := clock.Pause(ctx, loopPause); err != nil {
 			return nil, err
 		}
 	}
@@ -198,19 +199,8 @@ func Cleared(ctx context.Context, device, path string) error {
 			removeDevice(device)
 			return nil
 		}
-		if err := sleep(ctx, loopPause); err != nil {
+		if err := clock.Pause(ctx, loopPause); err != nil {
 			return fmt.Errorf("%s is still attached: %w", device, err)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -114,13 +115,11 @@ func (m Monitor) elect(ctx context.Context, off []netip.Addr, own float64) error
 	changed := time.Now()
 	var quorumSince time.Time // zero without a quorum
 	for {
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, pollEvery) != nil {
 			if !quorumSince.IsZero() {
 				return nil
 			}
 			return fmt.Errorf("the monitors have no quorum within %v: %w", electionWaitTimeout, ctx.Err())
-		case <-time.After(pollEvery):
 		}
 		status, err := m.status(ctx)
 		if ctx.Err() != nil {

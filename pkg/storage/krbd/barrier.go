@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
@@ -47,9 +48,7 @@ func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error 
 		if has >= epoch || !shown {
 			return nil
 		}
-		select {
-		case <-time.After(barrierPause):
-		case <-ctx.Done():
+		if clock.Pause(ctx, barrierPause) != nil {
 			return &fault.Failure{Code: fault.CodeCephAway, Message: fmt.Sprintf(
 				"the kernel's client has Ceph's osdmap %d and needs %d, and got no newer one within %s", has, epoch, barrierTimeout)}
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 )
 
@@ -29,9 +30,7 @@ func (k kernel) grown(ctx context.Context, device string, size uint64) error {
 		if err := k.refresh(ctx, device); err != nil {
 			return err
 		}
-		select {
-		case <-time.After(growPause):
-		case <-ctx.Done():
+		if clock.Pause(ctx, growPause) != nil {
 			return &fault.Failure{Code: fault.CodeUnknown, Message: fmt.Sprintf(
 				"%s has %d MiB, and its image has %d: repeat the command", device, has>>20, size>>20)}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -71,10 +72,8 @@ func (c *Conn) RemoveClone(ctx context.Context, parent core.VolumeSpec, name str
 		if errno(err) != unix.EBUSY {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Second/2) != nil {
 			return fail(fault.CodeUnknown, "clone %s/%s is still in use: `rbd status %[1]s/%[2]s` shows by which client", parent.Pool, name)
-		case <-time.After(time.Second / 2):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/lxc"
@@ -120,10 +121,8 @@ func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adopt
 			_, err = takeover.CutOff(ctx, img, storage.CutOff{Volume: spec, Addresses: others})
 			return true, err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Second/4) != nil {
 			return false, fmt.Errorf("wait for the last client of %s: %w", spec.Name(), ctx.Err())
-		case <-time.After(time.Second / 4):
 		}
 	}
 }
@@ -155,10 +154,8 @@ func completeVolume(ctx context.Context, v storage.Volume, order volume.Complete
 		case len(seen.Watchers) == 0:
 			return onImage(ctx, control, v.Spec, (*rbd.Image).Complete)
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Second/10) != nil {
 			return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("image %s is still used by %s", v.Spec.Name(), strings.Join(seen.Watchers, ", "))}
-		case <-time.After(time.Second / 10):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
@@ -51,10 +52,8 @@ func (s rbdSource) lock(ctx context.Context, place string) (func(), error) {
 		if !mayExpire || time.Since(began) > 2*rbd.BackupLockFor {
 			return unlock, err
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Second) != nil {
 			return nil, err
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
@@ -67,7 +68,7 @@ func takeSnapshot(ctx context.Context, img *rbd.Image, order volume.SnapshotJob,
 			return frozen, nil
 		}
 		dropped := snapshot.Drop()
-		for ; dropped != nil && time.Since(began) < snapshotRetryTimeout && pause(ctx, snapshotPause); dropped = snapshot.Drop() {
+		for ; dropped != nil && time.Since(began) < snapshotRetryTimeout && clock.Pause(ctx, snapshotPause) == nil; dropped = snapshot.Drop() {
 			step("remove the incomplete snapshot again: %v", dropped)
 		}
 		if dropped != nil {
@@ -80,19 +81,9 @@ func takeSnapshot(ctx context.Context, img *rbd.Image, order volume.SnapshotJob,
 			return frozen, fmt.Errorf("all %d attempts failed because Ceph was too slow: %w", try, err)
 		}
 		step("attempt %d: the service's writes would have been paused for too long: %v", try, err)
-		if !pause(ctx, time.Duration(try)*snapshotPause) {
+		if clock.Pause(ctx, time.Duration(try)*snapshotPause) != nil {
 			return frozen, errors.Join(err, ctx.Err())
 		}
-	}
-}
-
-// pause returns false if ctx is done before d has passed.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -166,10 +167,8 @@ func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, ste
 			step("another job started to create it at %s: checking for up to %s whether that job still runs", seen.Making, watchTimeout)
 			waited = true
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, time.Second) != nil {
 			return fmt.Errorf("wait for another job: %w", ctx.Err())
-		case <-time.After(time.Second):
 		}
 	}
 }

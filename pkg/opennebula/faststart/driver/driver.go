@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 const (
@@ -71,7 +73,7 @@ func (d Driver) Answer(ctx context.Context, oned io.Writer, watch func() error) 
 	}
 	var err error
 	if d.Records.state(d.Name).failed() { // the record stays until a start succeeds
-		err = pause(ctx, d.Limits.Retry)
+		err = clock.Pause(ctx, d.Limits.Retry)
 	} else {
 		err = d.Records.put(d.Name, stateLoading)
 	}
@@ -98,7 +100,7 @@ func (d Driver) AwaitTurn(ctx context.Context) error {
 		if err != nil || n > len(request) {
 			return err
 		}
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := clock.Pause(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
@@ -177,14 +179,5 @@ func poll(fds []unix.PollFd, limit time.Duration) error {
 		if !errors.Is(err, unix.EINTR) {
 			return fmt.Errorf("poll: %w", err)
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // Records is a directory with one file for each driver that is not ready. A file has two lines: the
@@ -43,15 +46,9 @@ func (r Records) path(name string) string {
 	return filepath.Join(string(r), fmt.Sprintf("%.8x", sha256.Sum256([]byte(name)))+recordSuffix)
 }
 
-// put replaces a record in one step. The directory is in memory, so nothing is synced.
+// put replaces a record in one step. Every user may read it.
 func (r Records) put(name string, is state) error {
-	path := r.path(name)
-	made := fmt.Sprintf("%s.%d", path, os.Getpid())
-	err := os.WriteFile(made, []byte(string(is)+"\n"+name+"\n"), 0o644) //nolint:gosec // every user may read it
-	if err == nil {
-		err = os.Rename(made, path)
-	}
-	if err != nil {
+	if err := atomicfile.Write(r.path(name), []byte(string(is)+"\n"+name+"\n"), 0o644); err != nil {
 		return fmt.Errorf("record state of driver: %w", err)
 	}
 	return nil
@@ -106,7 +103,7 @@ func (r Records) Failed(ctx context.Context) ([]string, error) {
 		if !loading {
 			return failed, nil
 		}
-		if err := pause(ctx, 5*pollInterval); err != nil {
+		if err := clock.Pause(ctx, 5*pollInterval); err != nil {
 			return failed, fmt.Errorf("wait for drivers that are loading: %w", err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/shell"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
 // Host runs a shell script on a KVM host, as OpenNebula's user.
@@ -22,12 +23,12 @@ type Host func(ctx context.Context, script string, in io.Reader, out io.Writer) 
 // OverSSH returns a host as OpenNebula's drivers reach it.
 func OverSSH(name string) Host {
 	return func(ctx context.Context, script string, in io.Reader, out io.Writer) error {
-		ssh := exec.CommandContext(ctx, "runuser", "-u", "oneadmin", "--",
-			"ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "ServerAliveInterval=5", "-o", "LogLevel=ERROR", "--", name, script)
+		argv := ssh.AsOneadmin(name, script, "ServerAliveInterval=5")
+		login := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		var failure bytes.Buffer
-		ssh.Stdin, ssh.Stdout, ssh.Stderr = in, out, &failure
-		ssh.WaitDelay = time.Second // a shared connection of ssh may keep the pipes open
-		err := ssh.Run()
+		login.Stdin, login.Stdout, login.Stderr = in, out, &failure
+		login.WaitDelay = time.Second // a shared connection of ssh may keep the pipes open
+		err := login.Run()
 		if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 			return fmt.Errorf("%s: %w: %.200s", name, err, strings.Join(strings.Fields(failure.String()), " "))
 		}

@@ -21,6 +21,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 )
 
 // Dir contains ID.json for each VM, and the compressed contents by their checksum, because many VMs share one kernel.
@@ -96,7 +98,7 @@ func (s Store) addContent(fill func(io.Writer) error) (sum string, err error) {
 }
 
 // write creates a file atomically. fill returns its path. The file is on disk afterwards, because the front-end may be lost
-// together with the VM's host.
+// together with the VM's host. Package atomicfile can't do it, because the path may depend on the content.
 func (s Store) write(fill func(io.Writer) (path string, err error)) error {
 	file, err := os.CreateTemp(s.Dir, "new")
 	if err != nil {
@@ -113,11 +115,7 @@ func (s Store) write(fill func(io.Writer) (path string, err error)) error {
 	if err := os.Rename(file.Name(), path); err != nil {
 		return err
 	}
-	dir, err := os.Open(s.Dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return atomicfile.SyncDir(s.Dir)
 }
 
 // lock creates the directory, and locks it. Commands share the lock, except for Keep.

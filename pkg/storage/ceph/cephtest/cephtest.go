@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/program"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
@@ -176,11 +177,9 @@ func (c *Cluster) Manager(ctx context.Context) (stop func(), err error) {
 		if err == nil && strings.Contains(string(out), "active+clean") && !strings.Contains(string(out), "unknown") {
 			return stop, nil
 		}
-		select {
-		case <-ctx.Done():
+		if clock.Pause(ctx, 500*time.Millisecond) != nil {
 			stop()
 			return nil, fmt.Errorf("wait for ceph-mgr: %w: %s", ctx.Err(), out)
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }
