@@ -146,8 +146,7 @@ func (a *agent) validate() error {
 // off. A failure to power it on is reported and does not change the result.
 func (a *agent) fence(ctx context.Context) error {
 	if clock.Pause(ctx, a.Delay) != nil {
-		err := context.Cause(ctx)
-		return err
+		return context.Cause(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.PowerTimeout)
 	defer cancel()

@@ -1,70 +1,57 @@
 package config
 
 import (
-	"bytes"
-	"encoding/binary"
+	"bufio"
 	"fmt"
 	"io"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// ReadText returns the text of a file as UTF-8, without a byte-order mark. It converts UTF-16 that
-// begins with such a mark. For other encodings the error is a Problems that names file.
+// decoded returns a reader of UTF-8 without a byte-order mark. It converts UTF-16 that begins with such a mark, and replaces what
+// it can't decode by U+FFFD. All text that people have saved or typed passes here.
+func decoded(from io.Reader) io.Reader {
+	return transform.NewReader(from, unicode.BOMOverride(unicode.UTF8.NewDecoder()))
+}
+
+// ReadText returns the text of a file. For an unknown encoding the error is a Problems that names file. It reads a little more
+// than a document may have, so that Parse can refuse a longer one.
 func ReadText(file string, from io.Reader) (string, error) {
-	const limit = 2*maxText + 2 // of UTF-16
-	data, err := io.ReadAll(io.LimitReader(from, limit+1))
+	data, err := io.ReadAll(io.LimitReader(decoded(from), 2*maxText))
 	if err != nil {
 		return "", fmt.Errorf("read %s: %w", file, err)
 	}
-	text, problem := decode(data)
-	if problem.Message != "" {
-		problem.File = file
-		return "", Problems{problem}
-	}
-	return text, nil
+	return checkDecoded(file, lineFeeds(string(data)))
 }
 
-// decode returns data as UTF-8, or a problem if it has another encoding.
-func decode(data []byte) (string, Problem) {
-	const again = "save it as UTF-8"
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe\x00\x00")), bytes.HasPrefix(data, []byte("\x00\x00\xfe\xff")):
-		return "", Problem{Line: 1, Message: "the file is UTF-32: " + again}
-	case bytes.HasPrefix(data, []byte("\xff\xfe")):
-		return decode16(data[2:], binary.LittleEndian)
-	case bytes.HasPrefix(data, []byte("\xfe\xff")):
-		return decode16(data[2:], binary.BigEndian)
+// ReadLine is like ReadText for the first line, which it returns without its end. It returns io.EOF if there is no text.
+func ReadLine(file string, from io.Reader) (string, error) {
+	line, err := bufio.NewReader(io.LimitReader(decoded(from), maxText)).ReadString('\n')
+	if err != nil && line == "" {
+		return "", err
 	}
-	data = bytes.TrimPrefix(data, []byte("\ufeff"))
-	if at := bytes.IndexByte(data, 0); at >= 0 {
-		return "", Problem{Line: lineOf(data, at), Message: "the file has NUL bytes, probably because it is UTF-16 without a byte-order mark: " + again}
-	}
-	for at := 0; at < len(data); {
-		r, size := utf8.DecodeRune(data[at:])
-		if r == utf8.RuneError && size <= 1 {
-			return "", Problem{Line: lineOf(data, at), Message: fmt.Sprintf("the byte 0x%02X is not UTF-8. The file has another encoding, such as Windows-1252 or Latin-1: %s", data[at], again)}
-		}
-		at += size
-	}
-	return lineFeeds(string(data)), Problem{}
+	return checkDecoded(file, strings.TrimRight(line, "\r\n"))
 }
 
-func decode16(data []byte, order binary.ByteOrder) (string, Problem) {
-	units := make([]uint16, len(data)/2)
-	for i := range units {
-		units[i] = order.Uint16(data[2*i:])
-	}
-	text := lineFeeds(string(utf16.Decode(units)))
+// checkDecoded returns text, unless it contains what another encoding leaves behind.
+func checkDecoded(file, text string) (string, error) {
 	at := strings.IndexAny(text, "\x00\ufffd")
-	if at < 0 && len(data)%2 != 0 {
-		at = len(text)
+	if at < 0 {
+		return text, nil
 	}
-	if at >= 0 {
-		return "", Problem{Line: lineOf([]byte(text), at), Message: "the file is damaged UTF-16: save it as UTF-8"}
+	const message = "the text is not UTF-8. It may be Windows-1252, Latin-1, or UTF-16 without a byte-order mark: save it as UTF-8"
+	return "", Problems{{File: file, Line: 1 + strings.Count(text[:at], "\n"), Message: message}}
+}
+
+// parsable returns a document for the TOML parser. A stored one may begin with a byte-order mark, which is replaced by blanks to
+// keep the positions.
+func parsable(text string) []byte {
+	if rest, hasMark := strings.CutPrefix(text, "\ufeff"); hasMark {
+		return []byte("   " + rest)
 	}
-	return text, Problem{}
+	return []byte(text)
 }
 
 // lineFeeds converts carriage returns to line feeds, unless the text has line feeds too: TOML
@@ -75,9 +62,6 @@ func lineFeeds(text string) string {
 	}
 	return strings.ReplaceAll(text, "\r", "\n")
 }
-
-// lineOf returns the line number of an offset.
-func lineOf(data []byte, at int) int { return 1 + bytes.Count(data[:at], []byte("\n")) }
 
 // typographicQuotes are quotes that word processors and web pages use instead of " and '.
 const typographicQuotes = "“”„‟«»" + apostrophes

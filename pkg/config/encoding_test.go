@@ -55,11 +55,12 @@ func TestReadText(t *testing.T) {
 }
 
 func TestReadTextErrors(t *testing.T) {
+	const notUTF8 = "the text is not UTF-8. It may be Windows-1252, Latin-1, or UTF-16 without a byte-order mark: save it as UTF-8"
 	for name, c := range map[string]struct{ saved, want string }{
-		"Latin-1":           {"a = 1\n# Z\xfcrich\n", "c.toml:2: the byte 0xFC is not UTF-8. The file has another encoding, such as Windows-1252 or Latin-1: save it as UTF-8"},
-		"UTF-16 unmarked":   {encode16("a = 1\n", binary.LittleEndian), "c.toml:1: the file has NUL bytes, probably because it is UTF-16 without a byte-order mark: save it as UTF-8"},
-		"UTF-16, cut short": {"\xff\xfe" + encode16("a = 1\nb = 2", binary.LittleEndian) + "x", "c.toml:2: the file is damaged UTF-16: save it as UTF-8"},
-		"UTF-32":            {"\xff\xfe\x00\x00a\x00\x00\x00", "c.toml:1: the file is UTF-32: save it as UTF-8"},
+		"Latin-1":           {"a = 1\n# Z\xfcrich\n", "c.toml:2: " + notUTF8},
+		"UTF-16 unmarked":   {encode16("a = 1\n", binary.LittleEndian), "c.toml:1: " + notUTF8},
+		"UTF-16, cut short": {"\xff\xfe" + encode16("a = 1\nb = 2", binary.LittleEndian) + "x", "c.toml:2: " + notUTF8},
+		"UTF-32":            {"\xff\xfe\x00\x00a\x00\x00\x00", "c.toml:1: " + notUTF8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if text, err := ReadText("c.toml", strings.NewReader(c.saved)); err == nil || err.Error() != c.want {

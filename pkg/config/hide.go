@@ -89,7 +89,7 @@ func isProgram(word string) bool { return shell.Program([]string{word}) == word 
 // withoutComments returns a document without its comments, and without the lines that contain only one. The result is
 // incomplete if text is not TOML.
 func withoutComments(text string) string {
-	text = strings.TrimPrefix(text, "\ufeff")
+	text = strings.TrimLeft(string(parsable(text)), " ")
 	parser := unstable.Parser{KeepComments: true}
 	parser.Reset([]byte(text))
 	var comments []unstable.Range

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pelletier/go-toml/v2/unstable"
 )
@@ -90,7 +89,7 @@ func CheckSyntax(file, text string) error {
 // checkItemCount returns a Problems if text has more than maxItems. It leaves syntax errors to the reader.
 func checkItemCount(file, text string) error {
 	var parser unstable.Parser
-	parser.Reset([]byte(strings.TrimPrefix(text, "\ufeff")))
+	parser.Reset(parsable(text))
 	items := 0
 	for parser.NextExpression() {
 		items += countItems(parser.Expression())

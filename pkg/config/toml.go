@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -72,11 +73,8 @@ func newReader(file, text string, lists ...string) *reader {
 		r.add(position{}, "the file is too large: the limit is %d bytes", maxText)
 		return r
 	}
-	data := []byte(text)
-	if strings.HasPrefix(text, "\ufeff") { // stored documents may begin with it; blanks keep the positions
-		copy(data, "   ")
-	}
-	if strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) == "" {
+	data := parsable(text)
+	if len(bytes.TrimSpace(data)) == 0 {
 		r.unparsable = true
 		r.add(position{1, 0}, "the file is empty")
 		return r

@@ -2,7 +2,6 @@ package console
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -116,21 +115,14 @@ func (c *Console) ReadSecret(ctx context.Context, prompt string) (string, error)
 // ReadPipedSecret reads the first line of a file or pipe. It removes a byte-order mark, which is
 // not part of the password.
 func ReadPipedSecret(from io.Reader) (string, error) {
-	in := bufio.NewReader(from)
-	line, err := in.ReadBytes('\n')
-	if err != nil && len(line) == 0 {
+	line, err := config.ReadLine("standard input", from)
+	switch {
+	case errors.Is(err, io.EOF):
 		return "", fmt.Errorf("%w: standard input is empty", ErrNotConfirmed)
-	}
-	if bytes.HasPrefix(line, []byte("\xff\xfe")) && len(line)%2 != 0 { // UTF-16: the second byte of the line's end
-		if half, err := in.ReadByte(); err == nil {
-			line = append(line, half)
-		}
-	}
-	text, err := config.ReadText("standard input", bytes.NewReader(line))
-	if err != nil {
+	case err != nil:
 		return "", fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	return strings.TrimRight(text, "\r\n"), nil
+	return line, nil
 }
 
 // waitForInput waits for the next line of a terminal. Ctrl-C cancels the wait, so that the caller can

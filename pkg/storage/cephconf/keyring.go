@@ -89,12 +89,13 @@ func rewriteHint(keyring, user string) string {
 	return fmt.Sprintf("write it again with `ceph auth get client.%s -o %s`", user, keyring)
 }
 
+// encodingProblem returns what makes Ceph's library abort. Ceph decodes nothing, so the file must be right as it is.
 func encodingProblem(data []byte) string {
 	switch {
 	case bytes.HasPrefix(data, []byte("\ufeff")):
 		return "it begins with a byte-order mark"
-	case bytes.HasPrefix(data, []byte("\xff\xfe")), bytes.HasPrefix(data, []byte("\xfe\xff")), bytes.IndexByte(data, 0) >= 0:
-		return "it is UTF-16"
+	case bytes.IndexByte(data, 0) >= 0:
+		return "it contains NUL bytes, as UTF-16 does"
 	}
 	return ""
 }

@@ -20,7 +20,7 @@ var files = map[string]struct{ text, check, explain string }{
 	"key in quotes":       {text: strings.Replace(good, "AQCQgSlruA6rCRAArLV1p/pVW4p3GNlvFikJsg==", `"AQCQgSlruA6rCRAArLV1p/pVW4p3GNlvFikJsg=="`, 1)},
 	"two entities":        {text: strings.ReplaceAll(good, "keepone", "admin") + good},
 	"byte-order mark":     {text: "\ufeff" + good, check: "FILE:1: it begins with a byte-order mark, which Ceph can't read: AGAIN"},
-	"UTF-16":              {text: "\xff\xfe[\x00c\x00", check: "FILE:1: it is UTF-16, which Ceph can't read: AGAIN"},
+	"UTF-16":              {text: "\xff\xfe[\x00c\x00", check: "FILE:1: it contains NUL bytes, as UTF-16 does, which Ceph can't read: AGAIN"},
 	"no-break space":      {text: strings.Replace(good, "key =", "key\u00a0=", 1), check: `FILE:2: '\u00a0' is not ASCII, and Ceph can't read it: AGAIN`},
 	"typographic quotes":  {text: strings.ReplaceAll(good, `"`, "“"), check: `FILE:3: '\u201c' is not ASCII, and Ceph can't read it: AGAIN`},
 	"empty":               {text: "", explain: "FILE is empty: AGAIN"},
