@@ -1,7 +1,7 @@
 package install
 
 import (
-	"os"
+	"context"
 	"path/filepath"
 	"strings"
 
@@ -26,17 +26,16 @@ type managedCeph struct {
 
 // findManagedCeph returns the cluster that has a configuration below root. It returns none if there are several
 // clusters, because only the operator knows which one is meant.
-func findManagedCeph(root string) managedCeph {
+func findManagedCeph(ctx context.Context, root string) managedCeph {
 	var found managedCeph
 	for _, pattern := range managedConfs {
 		paths, _ := filepath.Glob(filepath.Join(root, pattern)) // the patterns are valid
 		for _, path := range paths {
-			text, err := os.ReadFile(path)
-			hosts := cephconf.MonHosts(cephconf.MonHostSetting(string(text)))
-			if err != nil || len(hosts) == 0 {
+			hosts := cephconf.MonHosts(cephconf.MonHost(ctx, path, cephAdmin))
+			if len(hosts) == 0 {
 				continue
 			}
-			fsid := fsidOf(string(text))
+			fsid := fsidOf(ctx, path)
 			if found.conf == "" {
 				found = managedCeph{conf: path, fsid: fsid, monitors: strings.Join(hosts, ",")}
 			}
@@ -48,13 +47,23 @@ func findManagedCeph(root string) managedCeph {
 	return found
 }
 
-func fsidOf(conf string) string { return cephValues(conf)["[global] fsid"] }
+// cephAdmin is the user whose key an installation uses.
+const cephAdmin = "admin"
 
-// adminKeyringFor returns the cluster's keyring with the key of client.admin if the text of a ceph.conf means that
-// cluster, and otherwise "".
-func (m managedCeph) adminKeyringFor(conf string) string {
-	isSame := m.conf != "" && cephconf.MonHostSetting(conf) == m.monitors
-	if fsid := fsidOf(conf); fsid != "" {
+// fsidOf returns the ID of the cluster in a ceph.conf, or "" if it has none.
+func fsidOf(ctx context.Context, conf string) string {
+	const unset = "00000000-0000-0000-0000-000000000000"
+	return strings.TrimPrefix(cephconf.Value(ctx, conf, cephAdmin, "fsid"), unset)
+}
+
+// adminKeyringFor returns the cluster's keyring with the key of client.admin if a ceph.conf means that cluster,
+// and otherwise "".
+func (m managedCeph) adminKeyringFor(ctx context.Context, conf string) string {
+	if m.conf == "" {
+		return ""
+	}
+	isSame := cephconf.MonHost(ctx, conf, cephAdmin) == m.monitors
+	if fsid := fsidOf(ctx, conf); fsid != "" {
 		isSame = fsid == m.fsid
 	}
 	if !isSame {

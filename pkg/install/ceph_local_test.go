@@ -2,6 +2,7 @@ package install
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,11 +11,14 @@ import (
 )
 
 func TestFindManagedCeph(t *testing.T) {
+	if _, err := exec.LookPath("ceph-conf"); err != nil {
+		t.Skip("ceph-common is not installed")
+	}
 	const (
 		snap     = "var/snap/microceph/current/conf/"
 		cephadm  = "var/lib/ceph/aaaa/"
-		minimal  = "[global]\n\tfsid = aaaa\n\tmon_host = [v2:10.0.0.1:3300/0,v1:10.0.0.1:6789/0] [v2:10.0.0.2:3300/0,v1:10.0.0.2:6789/0]\n"
-		snapConf = "[global]\nrun dir = /var/snap/microceph/current/run\nfsid = aaaa\nmon host = 10.0.0.1,10.0.0.2\n\n[client]\n"
+		minimal  = "[global]\n\tfsid = aaaa0000-0000-0000-0000-000000000000\n\tmon_host = [v2:10.0.0.1:3300/0,v1:10.0.0.1:6789/0] [v2:10.0.0.2:3300/0,v1:10.0.0.2:6789/0]\n"
+		snapConf = "[global]\nrun dir = /var/snap/microceph/current/run\nfsid = aaaa0000-0000-0000-0000-000000000000\nmon host = 10.0.0.1,10.0.0.2\n\n[client]\n"
 		monitors = "10.0.0.1,10.0.0.2"
 	)
 	admin := "[client.admin]\n\tkey = " + cephconf.SampleKey(cephconf.AES) + "\n"
@@ -46,7 +50,7 @@ func TestFindManagedCeph(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		found := findManagedCeph(root)
+		found := findManagedCeph(t.Context(), root)
 		if found.monitors != c.monitors {
 			t.Errorf("%s: %+v", name, found)
 		}
@@ -54,7 +58,11 @@ func TestFindManagedCeph(t *testing.T) {
 			newCephConf(monitors): c.admin, minimal: c.admin,
 			newCephConf("10.9.0.1"): "", strings.Replace(minimal, "aaaa", "cccc", 1): "", // of another cluster
 		} {
-			if got := strings.TrimPrefix(found.adminKeyringFor(conf), root+"/"); got != want {
+			path := filepath.Join(root, "asked.conf")
+			if err := os.WriteFile(path, []byte(conf), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if got := strings.TrimPrefix(found.adminKeyringFor(t.Context(), path), root+"/"); got != want {
 				t.Errorf("%s: admin keyring %q for %q", name, got, conf)
 			}
 		}

@@ -99,7 +99,7 @@ func (f *firstNode) cephConf(ctx context.Context) (string, error) {
 	if isFile(path) {
 		return path, nil
 	}
-	managed := findManagedCeph("/")
+	managed := findManagedCeph(ctx, "/")
 	if f.a.Asks && managed.conf == "" {
 		f.c.Notice("\nThis node has no %s. Copy it from a machine that uses Ceph, in another shell, and press Enter:", path)
 		f.c.Show("  scp root@MONITOR:/etc/ceph/ceph.conf root@MONITOR:/etc/ceph/ceph.client.admin.keyring %s/\n", filepath.Dir(path))
@@ -158,9 +158,8 @@ func monitorHosts(text string) ([]string, error) {
 func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 	own := f.node.Ceph.Keyring
 	admin := filepath.Join(filepath.Dir(f.node.Ceph.Conf), "ceph.client.admin.keyring")
-	text, _ := os.ReadFile(conf) // Ceph's programs report an error
 	use := func() bool {
-		found := cmp.Or(cephconf.AdminKeyring(f.node.Ceph.Conf), findManagedCeph("/").adminKeyringFor(string(text)))
+		found := cmp.Or(cephconf.AdminKeyring(f.node.Ceph.Conf), findManagedCeph(ctx, "/").adminKeyringFor(ctx, conf))
 		switch {
 		case found != "":
 			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: found, User: "admin"}, true
@@ -209,12 +208,14 @@ func (f *firstNode) reportMonitors(ctx context.Context) {
 	}
 	f.c.Notice("Ceph responds. Its monitors are %s.", strings.Join(monitors, ", "))
 	known := cephconf.Monitors{Monitors: monitors}
+	setting := cephconf.MonHost(ctx, f.ceph.asked.Conf, f.node.Ceph.User)
+	if setting == "" { // Ceph finds its monitors in another way
+		return
+	}
 	if f.ceph.conf != "" { // keepone writes it
-		f.ceph.conf = newCephConf(known.Complete(ctx, cephconf.MonHostSetting(f.ceph.conf)))
-	} else if text, err := os.ReadFile(f.node.Ceph.Conf); err == nil {
-		if problem := known.Problem(ctx, cephconf.MonHostSetting(string(text)), f.node.Ceph.Conf); problem != "" {
-			f.c.Notice("%s.", problem)
-		}
+		f.ceph.conf = newCephConf(known.Complete(ctx, setting))
+	} else if problem := known.Problem(ctx, setting, f.node.Ceph.Conf); problem != "" {
+		f.c.Notice("%s.", problem)
 	}
 }
 

@@ -78,7 +78,7 @@ func newChecks(a *App) *checks {
 		Self: a.file.Name, State: state, Ceph: surveyWith(c.ceph.SurveyForDoctor, a),
 		Facts: a.factsForChecks, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
 		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
-		CephConf: a.file.Ceph.Conf, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device, Features: features.Views,
+		CephConf: a.file.Ceph.Conf, CephUser: a.cephUser, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device, Features: features.Views,
 	}
 	return c
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 
@@ -15,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/network/hostnet"
-	"github.com/keepone-ha/keepone/pkg/storage/ceph"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // askLinks asks for this node's addresses for heartbeats.
@@ -44,7 +43,7 @@ func (m *Machine) askLinks(ctx context.Context, cluster core.Spec) ([]netip.Addr
 	}
 	links, err := parseLinks(text)
 	if err == nil {
-		m.warnOfCephSource(links)
+		m.warnOfCephSource(ctx, links)
 	}
 	return links, err
 }
@@ -119,12 +118,13 @@ func (m *Machine) checkLinks(links []netip.Addr, cluster core.Spec) error {
 
 // warnOfCephSource prints a warning if Ceph sees this node at an address that is not among its links. keepone
 // could not cut off such a storage client.
-func (m *Machine) warnOfCephSource(links []netip.Addr) {
-	text, err := os.ReadFile(config.DefaultNode().Ceph.Conf)
-	if err != nil {
-		return // init and doctor report a missing one
-	}
-	for _, monitor := range ceph.MonitorAddresses(string(text)) {
+func (m *Machine) warnOfCephSource(ctx context.Context, links []netip.Addr) {
+	settings := config.DefaultNode().Ceph
+	for _, host := range cephconf.MonHosts(cephconf.MonHost(ctx, settings.Conf, settings.User)) {
+		monitor, err := netip.ParseAddr(host)
+		if err != nil { // a name
+			continue
+		}
 		from, err := hostnet.Source(monitor)
 		if err == nil && !from.IsLoopback() && !slices.Contains(links, from) {
 			m.c.Notice("This node reaches Ceph's monitor %s from %s, which is not among its links. "+

@@ -13,6 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
 
 // MethodFindings of the node protocol makes a member check now, and returns its Findings.
@@ -56,9 +58,10 @@ type Checker struct {
 	GuardVersion func() string
 	Certificate  func() string // a warning about this node's certificate; empty: none
 	CephConf     string        // path
-	Monitors     string        // file with the monitors that Ceph has reported
-	Watchdog     string        // device in the node file; empty: none
-	More         []Check       // of features
+	CephUser     *storage.CephUser
+	Monitors     string  // file with the monitors that Ceph has reported
+	Watchdog     string  // device in the node file; empty: none
+	More         []Check // of features
 	Features     []status.Feature
 	// Refresh lists functions with which features renew their facts for `keepone doctor`.
 	Refresh []func(context.Context, *api.Facts)
@@ -81,16 +84,18 @@ func (c *Checker) Findings(ctx context.Context) Findings {
 	defer cancel()
 	state := c.State()
 	f := Findings{Version: version.Build(), Guard: c.GuardVersion(), Digest: state.Document.Digest}
+	cephUser, _ := c.CephUser.Get()
+	monHost := cephconf.MonHost(ctx, c.CephConf, cephUser)
 	var checks sync.WaitGroup
 	checks.Go(func() {
 		f.Ready = c.Storage.CheckNow(ctx, state)
 		f.Mappers = c.Storage.chosenMappers(ctx, state)
 	})
 	checks.Go(func() { f.BMCs = c.BMCs.CheckNow(ctx) })
-	checks.Go(func() { f.HostNames = resolveHosts(ctx, state.Spec.Nodes, c.CephConf) })
+	checks.Go(func() { f.HostNames = resolveHosts(ctx, state.Spec.Nodes, monHost) })
 	checks.Go(func() { f.Reboot = rebootProblem(ctx, c.Self, state) })
 	checks.Wait()
-	f.Monitors = monitorsProblem(ctx, c.CephConf, c.Monitors) // CheckNow has asked Ceph for them
+	f.Monitors = monitorsProblem(ctx, c.CephConf, monHost, c.Monitors) // CheckNow has asked Ceph for them
 	f.Identities = c.BMCs.Identities()
 	f.MissingImages = c.Storage.MissingImages(state)
 	return f

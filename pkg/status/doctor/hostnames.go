@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -21,15 +20,12 @@ const resolveTimeout = 3 * time.Second
 // unresolved stands in place of the addresses of a host name that has none.
 const unresolved = "nothing"
 
-// resolveHosts resolves each host name that this node uses: those of the BMCs, and those of Ceph's monitors in the
-// given ceph.conf.
-func resolveHosts(ctx context.Context, nodes []core.NodeSpec, cephConf string) map[string]string {
+// resolveHosts resolves each host name that this node uses: those of the BMCs, and those in Ceph's
+// setting mon_host.
+func resolveHosts(ctx context.Context, nodes []core.NodeSpec, monHost string) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	hosts := bmcHosts(nodes)
-	if text, err := os.ReadFile(cephConf); err == nil { // the storage checks report an error
-		hosts = append(hosts, hostNames(cephconf.MonHostSetting(string(text)))...)
-	}
+	hosts := slices.Concat(bmcHosts(nodes), hostNames(monHost))
 	found := map[string]string{}
 	var mu sync.Mutex
 	var lookups sync.WaitGroup
@@ -93,12 +89,11 @@ func hostNames(list string) []string {
 // monitorsProblem returns why programs that use a ceph.conf could lose Ceph with one monitor, empty if
 // they would not. known is the file with the monitors that Ceph has reported. It returns nil if there
 // is none.
-func monitorsProblem(ctx context.Context, cephConf, known string) *string {
+func monitorsProblem(ctx context.Context, cephConf, monHost, known string) *string {
 	monitors := cephconf.LoadMonitors(known)
-	text, err := os.ReadFile(cephConf)
-	if err != nil || len(monitors.Monitors) == 0 { // the storage checks report an error
+	if monHost == "" || len(monitors.Monitors) == 0 { // the storage checks report an error
 		return nil
 	}
-	problem := monitors.Problem(ctx, cephconf.MonHostSetting(string(text)), cephConf)
+	problem := monitors.Problem(ctx, monHost, cephConf)
 	return &problem
 }

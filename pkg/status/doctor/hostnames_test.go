@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -12,15 +11,15 @@ import (
 )
 
 func TestMonHosts(t *testing.T) {
-	for conf, want := range map[string][]string{
-		"[global]\nfsid = x\n": nil,
-		"mon_host = 10.0.0.1,10.0.0.2:6789 [fd00::1]:6789 fd00::2":                            nil,
-		"mon host = [v2:10.0.0.1:3300/0,v1:10.0.0.1:6789/0]\n":                                nil,
-		"[client]\n mon-host=[v2:a.lan:3300/0,v1:a.lan:6789/0],[v2:[fd00::1]:3300/0] # not b": {"a.lan"},
-		"mon_host = mon-a mon-b:6789,\"mon-c\"; not d\r\nmon_hosts = e":                       {"mon-a", "mon-b", "mon-c"},
+	for setting, want := range map[string][]string{
+		"": nil,
+		"10.0.0.1,10.0.0.2:6789 [fd00::1]:6789 fd00::2":           nil,
+		"[v2:10.0.0.1:3300/0,v1:10.0.0.1:6789/0]":                 nil,
+		"[v2:a.lan:3300/0,v1:a.lan:6789/0],[v2:[fd00::1]:3300/0]": {"a.lan"},
+		"mon-a mon-b:6789,mon-c":                                  {"mon-a", "mon-b", "mon-c"},
 	} {
-		if got := hostNames(cephconf.MonHostSetting(conf)); !slices.Equal(got, want) {
-			t.Errorf("%q: %q, want %q", conf, got, want)
+		if got := hostNames(setting); !slices.Equal(got, want) {
+			t.Errorf("%q: %q, want %q", setting, got, want)
 		}
 	}
 	nodes := []core.NodeSpec{{}, {BMC: &core.BMCSpec{Address: "10.1.0.1:623"}}, {BMC: &core.BMCSpec{Address: "bmc-b:623"}}, {BMC: &core.BMCSpec{Address: "bmc-c"}}}
@@ -32,7 +31,7 @@ func TestMonHosts(t *testing.T) {
 func TestDoctorMonitors(t *testing.T) {
 	dir := t.TempDir()
 	conf, known := filepath.Join(dir, "ceph.conf"), filepath.Join(dir, cephconf.MonitorsFile)
-	if got := monitorsProblem(t.Context(), conf, known); got != nil {
+	if got := monitorsProblem(t.Context(), conf, "10.0.0.1", known); got != nil {
 		t.Errorf("before Ceph was reached: %q", *got)
 	}
 	all := cephconf.Monitors{Setting: "10.0.0.1", Monitors: []string{"[v2:10.0.0.1:3300,v1:10.0.0.1:6789]", "[v2:10.0.0.2:3300]", "[v2:10.0.0.3:3300]"}}
@@ -46,10 +45,7 @@ func TestDoctorMonitors(t *testing.T) {
 			"keepone knows the others. For the other programs set mon_host = 10.0.0.1,10.0.0.2,10.0.0.3 there",
 		"10.0.0.1,10.0.0.3": "",
 	} {
-		if err := os.WriteFile(conf, []byte("[global]\nmon_host = "+setting+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		got := monitorsProblem(t.Context(), conf, known)
+		got := monitorsProblem(t.Context(), conf, setting, known)
 		if got == nil || *got != want {
 			t.Errorf("%s: %v, want %q", setting, got, want)
 			continue

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -34,11 +33,10 @@ type Client struct {
 // connection returns the arguments with which Ceph's programs connect.
 func (c Client) connection(ctx context.Context) []string {
 	args := []string{"--conf", c.Conf, "--keyring", c.Keyring, "--id", c.User}
-	conf, err := os.ReadFile(c.Conf)
-	if err != nil || c.MonitorsFile == "" {
-		return args // the program reports an error
+	if c.MonitorsFile == "" {
+		return args
 	}
-	configured := cephconf.MonHostSetting(string(conf))
+	configured := cephconf.MonHost(ctx, c.Conf, c.User)
 	if extended := cephconf.LoadMonitors(c.MonitorsFile).Extend(ctx, configured); extended != configured {
 		args = append(args, "--mon_host", extended)
 	}

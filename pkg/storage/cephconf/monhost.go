@@ -18,7 +18,7 @@ import (
 // This file remembers the addresses of Ceph's monitors, and adds them to Ceph's setting mon_host. A ceph.conf often names only
 // one monitor. A client that starts after the loss of that monitor would find none, although the others have a quorum.
 
-// MonitorsFile is the name of the file with the Known monitors in the node's data directory.
+// MonitorsFile is the name of the file with the Monitors in the node's data directory.
 const MonitorsFile = "monitors.json"
 
 // resolveTimeout is the timeout for resolving the host names in mon_host. Ceph's library has none, and the name
@@ -27,7 +27,7 @@ const resolveTimeout = time.Second
 
 // Monitors are the monitors that Ceph has reported.
 type Monitors struct {
-	// MonHostSetting is the mon_host that led to them. With another one, a client may mean another cluster.
+	// Setting is the mon_host that led to them. With another one, a client may mean another cluster.
 	Setting string `json:"mon_host"`
 	// Monitors has the addresses of each monitor as mon_host takes them, such as
 	// [v2:10.0.0.1:3300,v1:10.0.0.1:6789].
@@ -169,21 +169,4 @@ func MonHosts(list string) []string {
 		}
 	}
 	return hosts
-}
-
-// MonHostSetting returns the mon_host of a ceph.conf, of all its sections together. Ceph treats spaces, dashes
-// and underscores in the name of an option alike.
-func MonHostSetting(conf string) string {
-	var values []string
-	for line := range strings.Lines(conf) {
-		key, value, ok := strings.Cut(line, "=")
-		key = strings.NewReplacer(" ", "_", "-", "_").Replace(strings.TrimSpace(key))
-		if !ok || key != "mon_host" {
-			continue
-		}
-		value, _, _ = strings.Cut(value, "#")
-		value, _, _ = strings.Cut(value, ";")
-		values = append(values, strings.Trim(strings.TrimSpace(value), `"`))
-	}
-	return strings.Join(values, ",")
 }

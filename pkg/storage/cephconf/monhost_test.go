@@ -60,16 +60,6 @@ func TestLacks(t *testing.T) {
 	}
 }
 
-func TestSetting(t *testing.T) {
-	conf := "[global]\nfsid = x\nmon host = \"10.0.0.1, mon-b\" # two\n\n[client]\nmon-host = [v2:10.0.0.3:3300/0]; one\n[mon]\nmon_hosts = none\n"
-	if got, want := MonHostSetting(conf), "10.0.0.1, mon-b,[v2:10.0.0.3:3300/0]"; got != want {
-		t.Errorf("%q, want %q", got, want)
-	}
-	if got, want := MonHosts(MonHostSetting(conf)+",[v2:[fd00::1]:3300/0]"), []string{"10.0.0.1", "mon-b", "10.0.0.3", "fd00::1"}; !reflect.DeepEqual(got, want) {
-		t.Errorf("%q, want %q", got, want)
-	}
-}
-
 func TestSave(t *testing.T) {
 	path := filepath.Join(t.TempDir(), MonitorsFile)
 	if got := LoadMonitors(path); got.Monitors != nil {

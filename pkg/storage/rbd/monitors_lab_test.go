@@ -28,9 +28,8 @@ func TestLostMonitor(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := cephconf.LoadMonitors(client.Monitors)
-	text, err := os.ReadFile(client.Conf)
-	if err != nil || len(known.Monitors) != 1 || known.Setting != cephconf.MonHostSetting(string(text)) {
-		t.Fatalf("%+v, %v", known, err)
+	if len(known.Monitors) != 1 || known.Setting != cephconf.MonHost(t.Context(), client.Conf, client.User) {
+		t.Fatalf("%+v", known)
 	}
 	client.Conf = filepath.Join(t.TempDir(), "ceph.conf")
 	text = regexp.MustCompile(`(?m)^mon_host = .*$`).ReplaceAll(text, []byte("mon_host = "+lost))
