@@ -209,7 +209,7 @@ func corosyncDifferences(ctx context.Context, want setup.Corosync, file string) 
 	if err != nil {
 		return nil, err
 	}
-	found := want.Differs(conf)
+	found := want.Differs(ctx, conf)
 	if file != "" {
 		return found, nil
 	}

@@ -10,7 +10,6 @@
 package scheduler
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -106,44 +105,4 @@ func (o outcome) isDisabled(service core.ServiceName) bool {
 	return slices.ContainsFunc(o.before.Resources, func(r crm.Resource) bool {
 		return slices.Contains(own, r.ID) && strings.EqualFold(r.TargetRole, "Stopped")
 	})
-}
-
-// canFence reports whether Pacemaker has a usable device for a node. The scheduler does not check that, and takes every
-// fence for a success.
-func (o outcome) canFence(host string) bool {
-	if isFalse(cmp.Or(o.cib.Property("fencing-enabled"), o.cib.Property("stonith-enabled"))) {
-		return true // keepone fences the node by itself
-	}
-	isUnusable := func(device string) bool { return !o.isUsable(strings.TrimSpace(device), host) }
-	hasLevels := false
-	for level := range o.cib.All("fencing-level") {
-		if level.Value("target") != host {
-			continue
-		}
-		hasLevels = true
-		if !slices.ContainsFunc(strings.Split(level.Value("devices"), ","), isUnusable) {
-			return true
-		}
-	}
-	return !hasLevels && slices.ContainsFunc(o.after.Resources, func(r crm.Resource) bool { return o.isUsable(r.ID, host) })
-}
-
-// isUsable reports whether a fence device is meant for a node, and is neither disabled nor banned from all other nodes.
-func (o outcome) isUsable(device, target string) bool {
-	definition := o.cib.ByID("primitive", device)
-	if definition == nil || definition.Value("class") != "stonith" {
-		return false
-	}
-	isSeparator := func(r rune) bool { return strings.ContainsRune(" ,;\t", r) }
-	if list := definition.Parameter("pcmk_host_list"); list != "" && !slices.Contains(strings.FieldsFunc(list, isSeparator), target) {
-		return false
-	}
-	return slices.ContainsFunc(o.after.Resources, func(r crm.Resource) bool {
-		isOnlyUnmanaged := !r.Managed && !strings.EqualFold(r.TargetRole, "Stopped") // a device need not be started to be used
-		return r.ID == device && (isOnlyUnmanaged || runsOn(o.after, device) != "")
-	})
-}
-
-func isFalse(value string) bool {
-	return slices.Contains([]string{"false", "no", "off", "n", "0"}, strings.ToLower(value))
 }

@@ -1,8 +1,11 @@
 package setup
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -73,14 +76,13 @@ func (c Conf) section(name string) Conf {
 	return Conf{}
 }
 
-// Differs lists how a corosync.conf differs from the setup. Node IDs may differ, because they must
-// not change while corosync runs.
-func (c Corosync) Differs(have Conf) []string {
+// Differs lists how a corosync.conf differs from the setup. Node IDs and the cluster's name may differ, because they
+// can't change while corosync runs.
+func (c Corosync) Differs(ctx context.Context, have Conf) []string {
 	var out []string
 	say := func(format string, args ...any) { out = append(out, "corosync.conf: "+fmt.Sprintf(format, args...)) }
 	totem := have.section("totem")
 	for _, want := range [][2]string{
-		{"cluster_name", c.Cluster},
 		{"transport", "knet"},
 		{"token", strconv.FormatInt(c.Token.Milliseconds(), 10)},
 		{"token_coefficient", "0"},
@@ -95,14 +97,15 @@ func (c Corosync) Differs(have Conf) []string {
 		}
 	}
 	for _, want := range []string{"crypto_cipher", "crypto_hash"} {
-		if got := totem.Values[want]; (got == "" || got == "none") && totem.Values["secauth"] != "on" {
+		// secauth only changes the defaults of these keys.
+		if got := totem.Values[want]; got == "none" || (got == "" && totem.Values["secauth"] != "on") {
 			say("totem %s is not set: any machine on the links could send messages as a node", want)
 		}
 	}
 	if got := have.section("quorum").Values["provider"]; got != "corosync_votequorum" {
 		say("quorum provider is %q: it must be corosync_votequorum", got)
 	}
-	return slices.Concat(out, c.membersDiffer(have.section("nodelist")), votesDiffer(have))
+	return slices.Concat(out, c.membersDiffer(ctx, have.section("nodelist")), votesDiffer(have))
 }
 
 // votesDiffer names each node without which the others would have no quorum, because the votes are unequal or too many are
@@ -136,7 +139,7 @@ func votesDiffer(conf Conf) []string {
 	return out
 }
 
-func (c Corosync) membersDiffer(list Conf) []string {
+func (c Corosync) membersDiffer(ctx context.Context, list Conf) []string {
 	var out []string
 	say := func(format string, args ...any) { out = append(out, "corosync.conf: "+fmt.Sprintf(format, args...)) }
 	for _, m := range c.Members {
@@ -149,7 +152,7 @@ func (c Corosync) membersDiffer(list Conf) []string {
 			key := fmt.Sprintf("ring%d_addr", n)
 			if got := list.Sections[i].Values[key]; got == "" {
 				say("node %s has no %s: it must be %s", m.Name, key, link)
-			} else if got != link.String() {
+			} else if !resolvesTo(ctx, got, link) {
 				say("node %s has %s %s: it must be %s", m.Name, key, got, link)
 			}
 		}
@@ -161,6 +164,21 @@ func (c Corosync) membersDiffer(list Conf) []string {
 		}
 	}
 	return out
+}
+
+// resolveTimeout is for a host name in the list of nodes.
+const resolveTimeout = 5 * time.Second
+
+// resolvesTo reports whether an address or a host name, which pcs writes, means only that link among the addresses of its family.
+func resolvesTo(ctx context.Context, host string, link netip.Addr) bool {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	family := "ip6"
+	if link.Is4() {
+		family = "ip4"
+	}
+	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, family, host) // none with an error
+	return len(addresses) > 0 && !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap() != link })
 }
 
 // Runs lists how the timing in use differs from the setup. corosync may not have read its file

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -163,7 +164,7 @@ func TestHostNames(t *testing.T) {
 	}
 	for _, pair := range [][2]Setup{{plain, named}, {named, plain}} {
 		conf, err := ParseConf([]byte(pair[1].Corosync.Text()))
-		if got := slices.Concat(pair[0].Differs(pair[1].CIB), pair[0].Corosync.Differs(conf)); err != nil || len(got) > 0 {
+		if got := slices.Concat(pair[0].Differs(pair[1].CIB), pair[0].Corosync.Differs(t.Context(), conf)); err != nil || len(got) > 0 {
 			t.Errorf("host names count as differences: %q, %v", got, err)
 		}
 	}
@@ -215,13 +216,19 @@ func TestCorosyncDiffers(t *testing.T) {
 		{"a link", "ring1_addr: 10.1.0.2", "ring1_addr: 10.1.0.7", []string{"corosync.conf: node n2 has ring1_addr 10.1.0.7: it must be 10.1.0.2"}},
 		{"one link", "\t\tring1_addr: 10.1.0.2\n", "", []string{"corosync.conf: node n2 has no ring1_addr: it must be 10.1.0.2"}},
 		{"another node", "name: n3", "name: n4", []string{"corosync.conf: node n3 is missing", "corosync.conf: node n4 is not in the cluster document"}},
+		{
+			"secauth beside Debian's value", "crypto_hash: sha256", "crypto_hash: none\n\tsecauth: on",
+			[]string{"corosync.conf: totem crypto_hash is not set: any machine on the links could send messages as a node"},
+		},
+		{"secauth alone", "crypto_hash: sha256", "secauth: on", nil},
+		{"the name of an existing cluster", "cluster_name: garage", "cluster_name: ha_cluster", nil},
 		{"another number", "nodeid: 3", "nodeid: 7", nil},
 	} {
 		conf, err := ParseConf([]byte(strings.Replace(c.Text(), test.old, test.new, 1)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := c.Differs(conf); !slices.Equal(got, test.want) {
+		if got := c.Differs(t.Context(), conf); !slices.Equal(got, test.want) {
 			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
 		}
 	}
@@ -230,6 +237,13 @@ func TestCorosyncDiffers(t *testing.T) {
 	}
 	if got := c.Runs(3650*time.Millisecond, 4380*time.Millisecond); len(got) != 1 || !strings.Contains(got[0], "corosync-cfgtool -R") {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestLinkMayBeAHostName(t *testing.T) {
+	loopback := netip.MustParseAddr("127.0.0.1")
+	if !resolvesTo(t.Context(), "localhost", loopback) || resolvesTo(t.Context(), "localhost", loopback.Next()) {
+		t.Error("localhost is not taken for 127.0.0.1 alone")
 	}
 }
 
@@ -267,7 +281,7 @@ func FuzzParse(f *testing.F) {
 	s := New(garage(), options(StylePromotable))
 	f.Fuzz(func(_ *testing.T, text []byte) {
 		if conf, err := ParseConf(text); err == nil {
-			_ = s.Corosync.Differs(conf)
+			_ = s.Corosync.Differs(t.Context(), conf)
 		}
 		if cib, err := ParseCIB(text); err == nil {
 			_ = s.Differs(cib)
