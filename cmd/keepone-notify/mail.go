@@ -17,28 +17,34 @@ import (
 	"github.com/keepone-ha/keepone/pkg/notify"
 )
 
-var errAddress = errors.New("\"from\" or \"to\" of its url is not a mail address")
+var errAddress = errors.New("\"from\" or \"to\" is not a mail address with a domain")
 
-// sendMail sends a mail with all the headers that strict servers require.
-func sendMail(u *url.URL, o notify.Order) error {
+// compose returns the settings of a URL, and a mail with all the headers that strict servers require.
+func compose(u *url.URL, o notify.Order) (*smtp.Config, *mail.Msg, error) {
 	var service smtp.Service
 	if err := service.Initialize(u, nil); err != nil {
-		return fmt.Errorf("read url: %w", err)
+		return nil, nil, fmt.Errorf("read url: %w", err)
 	}
 	c := service.Config
-	host := fullHostName(c)
 	m := mail.NewMsg()
 	if errors.Join(m.FromFormat(c.FromName, c.FromAddress), m.To(c.ToAddresses...)) != nil {
-		return errAddress
+		return nil, nil, errAddress
 	}
 	m.Subject(strings.Join(strings.Fields(o.Title), " "))
-	m.SetMessageIDWithValue(identify(u, o) + "@" + host)
+	m.SetMessageIDWithValue(identify(u, o) + "@" + fullHostName(c))
 	m.SetDate()
 	m.SetUserAgent("keepone")
 	m.SetGenHeader("Auto-Submitted", "auto-generated") // no vacation replies
 	m.SetBodyString(mail.TypeTextPlain, o.Text+"\n")
+	return c, m, nil
+}
 
-	client, err := mail.NewClient(c.Host, append(security(c), mail.WithPort(int(c.Port)), mail.WithHELO(host), mail.WithTimeout(c.Timeout), mail.WithoutNoop(), mail.WithoutRset())...)
+func sendMail(u *url.URL, o notify.Order) error {
+	c, m, err := compose(u, o)
+	if err != nil {
+		return err
+	}
+	client, err := mail.NewClient(c.Host, append(security(c), mail.WithPort(int(c.Port)), mail.WithHELO(fullHostName(c)), mail.WithTimeout(c.Timeout), mail.WithoutNoop(), mail.WithoutRset())...)
 	if err != nil {
 		return fmt.Errorf("read url: %w", err)
 	}
@@ -117,8 +123,6 @@ func mailFailure(err error, u *url.URL) string {
 			return fmt.Sprintf("the mail server refused user or password (%d)%s", answer.Code, detail)
 		}
 		return fmt.Sprintf("the mail server responded with %d%s", answer.Code, detail)
-	case errors.Is(err, errAddress):
-		return text
 	case strings.Contains(text, "unencrypted connection"):
 		return "the mail server offers no encryption, and the password is not sent without it"
 	case strings.Contains(text, "does not support STARTTLS"):

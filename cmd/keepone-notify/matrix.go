@@ -1,10 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -13,8 +9,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/notify"
 )
-
-var errMatrix = errors.New("the server refused the request")
 
 // matrixSession calls version 3 of the client-server API.
 type matrixSession struct{ base, token string }
@@ -54,33 +48,16 @@ func sendMatrix(u *url.URL, o notify.Order) error {
 	sent, err := s.call(http.MethodPut, "rooms/"+url.PathEscape(joined.Room)+"/send/m.room.message/"+identify(u, o),
 		map[string]string{"msgtype": "m.text", "body": o.Title + "\n" + o.Text})
 	if err == nil && sent.Event == "" {
-		err = errMatrix
+		err = errRefused
 	}
 	return err
 }
 
-// call sends one request. The process's timeout applies, and the transport records why a request failed.
 func (s matrixSession) call(method, path string, body any) (answer matrixAnswer, err error) {
-	text, err := json.Marshal(body)
-	if err != nil {
-		return answer, err
-	}
-	request, err := http.NewRequestWithContext(context.Background(), method, s.base+path, bytes.NewReader(text))
-	if err != nil {
-		return answer, err
-	}
-	request.Header.Set("Content-Type", "application/json")
+	header := http.Header{}
 	if s.token != "" {
-		request.Header.Set("Authorization", "Bearer "+s.token)
+		header.Set("Authorization", "Bearer "+s.token)
 	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return answer, err
-	}
-	defer func() { _ = response.Body.Close() }()
-	if response.StatusCode != http.StatusOK {
-		return answer, errMatrix
-	}
-	err = json.NewDecoder(response.Body).Decode(&answer)
+	err = callJSON(method, s.base+path, header, body, &answer)
 	return answer, err
 }

@@ -1,6 +1,10 @@
 package main
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -40,9 +44,6 @@ func (t target) send(order notify.Order) error {
 	if err := service.Initialize(t.url, nil); err != nil {
 		return fmt.Errorf("open: %w", err)
 	}
-	if own, ok := service.(interface{ GetHTTPClient() *http.Client }); ok {
-		own.GetHTTPClient().Transport = nil // the library's transport ignores the proxy of the environment
-	}
 	params, text := types.Params{}, order.Text
 	if t.params != nil {
 		params = t.params(order)
@@ -51,4 +52,29 @@ func (t target) send(order notify.Order) error {
 		text = t.text(order)
 	}
 	return service.Send(text, &params)
+}
+
+var errRefused = errors.New("the server refused the request")
+
+// callJSON sends one request. The process's timeout applies, and the transport records why a request failed.
+func callJSON(method, url string, header http.Header, body, answer any) error {
+	text, err := json.Marshal(body)
+	if err != nil {
+		return err
+	}
+	request, err := http.NewRequestWithContext(context.Background(), method, url, bytes.NewReader(text))
+	if err != nil {
+		return err
+	}
+	request.Header = header
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = response.Body.Close() }()
+	if response.StatusCode != http.StatusOK {
+		return errRefused
+	}
+	return json.NewDecoder(response.Body).Decode(answer)
 }

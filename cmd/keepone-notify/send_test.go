@@ -151,7 +151,7 @@ var services = map[string]struct {
 		"gotify://HOST/Asecret.Token_1",
 		[]string{"Asecret", "Token_1"},
 		false, `{"id":1}`,
-		[]string{"/message", `"priority": 8`, `"title": "garage: Ümlaut`, "No action needed."},
+		[]string{"/message", `"priority":8`, `"title":"garage: Ümlaut`, "No action needed."},
 	},
 	"matrix": {
 		"matrix://:syt_secret@HOST/?rooms=!abcdef:example.org",
@@ -477,7 +477,7 @@ func TestCheck(t *testing.T) {
 		"ntfy://example.org:99999/secret":                             "its port must be",
 		"ntfy://:sec%ret@example.org/":                                "special characters",
 		"ntfy://example.org/secret?prio=9":                            "unknown option",
-		"gotify://example.org/secret":                                 "Its form is gotify://",
+		"gotify://secret.example.org/":                                "Its form is gotify://",
 		"telegram://secret@telegram?chats=1":                          "Its form is telegram://",
 		"telegram://123:secret@telegram":                              `"chats" is missing`,
 		"matrix://:secret@example.org/?rooms=":                        `"rooms" is missing`,

@@ -3,19 +3,15 @@ package main
 import (
 	"crypto/rand"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"mime"
 	"net/url"
-	"regexp"
 	"strings"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/generic"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/gotify"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/matrix"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/ntfy"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/slack"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/smtp"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/telegram"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 
@@ -26,7 +22,7 @@ import (
 // kind is one kind of target.
 type kind struct {
 	example string
-	// check parses a URL without a connection.
+	// check parses a URL without a connection. It is the code with which a message begins, so that a URL that passes can be used.
 	check func(*url.URL) error
 	open  func() types.Service
 	// deliver sends without the library, which then only parses the URL.
@@ -46,7 +42,7 @@ type kind struct {
 }
 
 // levels returns the value for a severity.
-func levels(of core.Severity, info, warning, critical string) string {
+func levels[T any](of core.Severity, info, warning, critical T) T {
 	switch of {
 	case core.SeverityCritical:
 		return critical
@@ -69,11 +65,8 @@ var kinds = map[string]kind{
 	},
 	"gotify": {
 		example: "gotify://gotify.example.org/TOKEN",
-		check:   checkGotify,
-		open:    func() types.Service { return &gotify.Service{} },
-		params: func(o notify.Order) types.Params {
-			return types.Params{"title": o.Title, "priority": levels(o.Severity, "3", "5", "8")}
-		},
+		check:   func(u *url.URL) error { _, err := readGotify(u); return err },
+		deliver: sendGotify,
 	},
 	"matrix": {
 		example: "matrix://:TOKEN@matrix.example.org/?rooms=!ROOM:example.org",
@@ -109,7 +102,7 @@ var kinds = map[string]kind{
 	},
 	"smtp": {
 		example: "smtp://USER:PASSWORD@mail.example.org:587/?from=keepone@example.org&to=anna@example.org",
-		check:   func(u *url.URL) error { return (&smtp.Service{}).Initialize(u, nil) },
+		check:   func(u *url.URL) error { _, _, err := compose(u, notify.Order{}); return err },
 		deliver: sendMail,
 		single:  [][]string{{"fromaddress", "from"}, {"toaddresses", "to"}},
 		ignored: []string{"usehtml"},
@@ -138,18 +131,4 @@ func header(text string) string {
 		return r
 	}, text)
 	return mime.QEncoding.Encode("utf-8", text)
-}
-
-// gotifyToken is the form of an application token. The library checks it only when it sends.
-var gotifyToken = regexp.MustCompile(`^A[A-Za-z0-9._-]{14}$`)
-
-func checkGotify(u *url.URL) error {
-	c := gotify.Config{}
-	if err := c.SetURL(u); err != nil {
-		return err
-	}
-	if !gotifyToken.MatchString(c.Token) {
-		return errors.New("token")
-	}
-	return nil
 }

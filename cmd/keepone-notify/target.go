@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -59,7 +60,11 @@ func readTarget(text string) (t target, problem string) {
 	u.RawQuery = query.Encode()
 	t.url = u
 	clone := *u
-	if err := k.check(&clone); err != nil || u.Host == "" {
+	err = k.check(&clone)
+	if errors.Is(err, errAddress) {
+		return t, err.Error() + form(k)
+	}
+	if err != nil || u.Host == "" {
 		return t, "it can't be read, or has an unknown option" + form(k)
 	}
 	return t, ""
@@ -146,6 +151,12 @@ func smtpQuery(query url.Values) url.Values {
 	maps.DeleteFunc(query, func(name string, values []string) bool {
 		return strings.EqualFold(name, "auth") && strings.EqualFold(values[0], "login")
 	})
+	for name, values := range query {
+		isAddress := slices.Contains([]string{"from", "fromaddress", "to", "toaddresses"}, strings.ToLower(name))
+		if isAddress && !strings.Contains(values[0], "<") { // a query has turned the + of ops+cloud@example.org into a space
+			query.Set(name, strings.ReplaceAll(strings.TrimSpace(values[0]), " ", "+"))
+		}
+	}
 	if len(valuesOf(query, []string{"timeout"})) == 0 {
 		query.Set("timeout", "20s")
 	}

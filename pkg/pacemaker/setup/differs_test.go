@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"os"
@@ -279,9 +280,11 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(New(garage(), options(StyleOne)).Corosync.Text()))
 	f.Add([]byte(New(garage(), options(StylePromotable)).XML()))
 	s := New(garage(), options(StylePromotable))
-	f.Fuzz(func(_ *testing.T, text []byte) {
+	f.Fuzz(func(t *testing.T, text []byte) {
+		canceled, cancel := context.WithCancel(t.Context()) // no name is sent to a name server
+		cancel()
 		if conf, err := ParseConf(text); err == nil {
-			_ = s.Corosync.Differs(t.Context(), conf)
+			_ = s.Corosync.Differs(canceled, conf)
 		}
 		if cib, err := ParseCIB(text); err == nil {
 			_ = s.Differs(cib)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // TestWithFindings: a node's findings replace those of its last report, and nothing else of it.
@@ -43,7 +44,8 @@ func TestFenceCheck(t *testing.T) {
 		return core.NodeView{Live: core.LiveOnline, Daemon: true, Report: &core.Report{BMCs: map[core.NodeName]string{"a": "", "b": "", "c": ""}}}
 	}
 	c := Checker{
-		State: func() core.State { return state },
+		CephUser: storage.NewCephUser("keepone", ""),
+		State:    func() core.State { return state },
 		Facts: func(context.Context) api.Facts {
 			return api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": old(), "b": old(), "c": old()}}, BMC: map[core.NodeName]string{"a": "old"}}
 		},

@@ -10,12 +10,14 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage"
 )
 
 // TestProgress: who asks for checks hears of each node when it has answered, or why it has not.
 func TestProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Checker{
+			CephUser: storage.NewCephUser("keepone", ""),
 			State: func() core.State {
 				return core.State{Nodes: map[core.NodeName]core.Node{"n1": {Name: "n1"}, "n2": {Name: "n2"}, "n3": {Name: "n3"}}}
 			},

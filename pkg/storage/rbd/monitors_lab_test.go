@@ -31,6 +31,10 @@ func TestLostMonitor(t *testing.T) {
 	if len(known.Monitors) != 1 || known.Setting != cephconf.MonHost(t.Context(), client.Conf, client.User) {
 		t.Fatalf("%+v", known)
 	}
+	text, err := os.ReadFile(client.Conf)
+	if err != nil {
+		t.Fatal(err)
+	}
 	client.Conf = filepath.Join(t.TempDir(), "ceph.conf")
 	text = regexp.MustCompile(`(?m)^mon_host = .*$`).ReplaceAll(text, []byte("mon_host = "+lost))
 	if err := os.WriteFile(client.Conf, text, 0o600); err != nil {
