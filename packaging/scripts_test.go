@@ -6,8 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // runScript runs a maintainer script with all its paths below root. It returns the commands that
@@ -18,7 +21,7 @@ func runScript(t *testing.T, root, name string, args ...string) (asked, said str
 	if err != nil {
 		t.Fatal(err)
 	}
-	moved := strings.NewReplacer("@LEVEL@", "5", "/etc/keepone", root+"/etc/keepone", "/var/lib/keepone", root+"/var/lib/keepone",
+	moved := strings.NewReplacer("@LEVEL@", strconv.Itoa(core.Level), "/etc/keepone", root+"/etc/keepone", "/var/lib/keepone", root+"/var/lib/keepone",
 		"/run/", root+"/run/", "/sys/", root+"/sys/", "/proc/", root+"/proc/").Replace(string(text))
 	writeFile(t, root, "run/systemd/system/x", "")
 	_ = os.Remove(filepath.Join(root, "asked"))
@@ -86,7 +89,7 @@ func TestRemoveFromHolder(t *testing.T) {
 func TestOtherDataDirectory(t *testing.T) {
 	root := t.TempDir()
 	elsewhere := filepath.Join(root, "srv")
-	for level, older := range map[string]bool{"5": false, "6": true} {
+	for level, older := range map[string]bool{strconv.Itoa(core.Level): false, strconv.Itoa(core.Level + 1): true} {
 		writeFile(t, root, "srv/level", level+"\n")
 		for name, at := range map[string]string{"": "var/lib/keepone/level", "data_dir = \"" + elsewhere + "\" # \"ours\"\n": "srv/level"} {
 			writeFile(t, root, at, level+"\n")
@@ -100,6 +103,29 @@ func TestOtherDataDirectory(t *testing.T) {
 	writeFile(t, root, "etc/keepone/node.toml", "data_dir = \""+elsewhere+"\"\n")
 	if _, said, err := runScript(t, root, "postrm", "purge"); err != nil || !strings.Contains(said, "does not remove "+elsewhere) {
 		t.Errorf("purge: %v: %s", err, said)
+	}
+}
+
+// TestPackageInOldCluster: before any file is replaced, the package names both ways out of a cluster that is too old.
+func TestPackageInOldCluster(t *testing.T) {
+	previous, tooOld := strconv.Itoa(core.OldestLevel), strconv.Itoa(core.OldestLevel-1)
+	for name, c := range map[string]struct {
+		level, status     string
+		refuses, explains bool
+	}{
+		"previous release":    {previous, `{"nodes": []}`, false, false},
+		"too old":             {tooOld, `{"nodes": [{"maintenance": false}]}`, true, true},
+		"in maintenance mode": {tooOld, "{\n \"maintenance\": {\n \"until\": \"\"}, \"nodes\": []}", false, false},
+		"without a daemon":    {tooOld, "", false, true},
+	} {
+		root := t.TempDir()
+		writeFile(t, root, "var/lib/keepone/level", c.level+"\n")
+		writeFile(t, root, "bin/keepone", "#!/bin/sh\necho '"+c.status+"'\nexit 1\n")
+		_, said, err := runScript(t, root, "preinst", "upgrade", "1")
+		explains := strings.Contains(said, "install "+core.OldestVersion+" node by node") && strings.Contains(said, "keepone maintenance on")
+		if (err != nil) != c.refuses || explains != c.explains {
+			t.Errorf("%s: %v: %s", name, err, said)
+		}
 	}
 }
 

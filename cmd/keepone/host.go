@@ -45,9 +45,6 @@ func guardSteps(c *console.Console) remote.GuardSteps {
 		return func(ctx context.Context, names []string) (name, conf string, err error) {
 			var response opennebula.HostGuard
 			err = c.CallAndFollow(ctx, opennebula.MethodHostGuard, opennebula.HostGuardRequest{Names: names, Action: action}, &response)
-			if response.KeyIsValid {
-				c.Notice("The key of %s stays valid. To revoke it, run `keepone upgrade finalize`, and repeat this command.", response.Name)
-			}
 			return string(response.Name), response.Conf, err
 		}
 	}

@@ -30,7 +30,6 @@ func serveIntroduction(t *testing.T) (netip.AddrPort, pki.Token) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id.Proves = func() bool { return true }
 	token, local := id.NewToken(), []netip.Addr{netip.MustParseAddr("127.0.0.1")}
 	spec := core.Spec{
 		Cluster: "demo", Nodes: []core.NodeSpec{{Name: "n1", Links: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}, {Name: "n2", Links: local}},

@@ -137,7 +137,7 @@ func readSources(t *testing.T) map[string]string {
 	repository := os.DirFS("../..")
 	names := []string{"README.md", "CONTRIBUTING.md", "SECURITY.md"}
 	extensions := []string{".go", ".md", ".html", ".yml", ".sh", ".service", ".toml"}
-	for _, dir := range []string{"cmd", "docs", "fencing", "internal", "packaging", "pkg", "resource-agents"} {
+	for _, dir := range []string{"cmd", "docs", "fencing", "packaging", "pkg", "resource-agents"} {
 		err := fs.WalkDir(repository, dir, func(name string, _ fs.DirEntry, err error) error {
 			if path.Base(name) == "testdata" {
 				return fs.SkipDir

@@ -149,9 +149,6 @@ func startRoll(ctx context.Context, c *console.Console, request plan.StartRoll, 
 	if err := text.CallAndFollow(ctx, plan.MethodRoll, dry, &pl); err != nil {
 		return err
 	}
-	if pl.Forecast == nil && request.Unmovable == plan.UnmovableStop {
-		return fmt.Errorf("%w: keeponed on this node is an older version, which does not know --unmovable. Run `systemctl restart keeponed`", console.ErrRefused)
-	}
 	var err error
 	if request.DryRun && options.isJSON() {
 		err = c.PrintJSON(plan.NewRollReport(pl))

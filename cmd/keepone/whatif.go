@@ -97,10 +97,10 @@ func whatIfText(w io.Writer, loss report.WhatIf, forecasts []opennebula.Forecast
 // would, and for a node.
 func hostWithoutRestart(state core.State, loss report.WhatIf, forecasts []opennebula.Forecast) string {
 	name := core.NodeName(loss.Lose)
-	knowsStorageFence := slices.ContainsFunc(forecasts, func(f opennebula.Forecast) bool { return f.StorageFence != nil })
+	hasStorageFence := slices.ContainsFunc(forecasts, func(f opennebula.Forecast) bool { return f.StorageFence != nil })
 	switch {
 	case state.Spec.Host(name) == nil:
-	case loss.BMC != "" && !knowsStorageFence:
+	case loss.BMC != "" && !hasStorageFence:
 		return fmt.Sprintf("The VMs of %s would stay down, because only its BMC can prove that a standalone host is off", name)
 	case !state.HasGuard(name):
 		return fmt.Sprintf("%s has no guard, so its VMs would stay down until OpenNebula's host hook starts them. `keepone host add root@%[1]s` installs the guard", name)

@@ -47,7 +47,7 @@ type Facts struct {
 	StateTime    core.Time                               `json:",omitempty"` // time of the newest command in the leader's State
 	Now          core.Time                               // cluster time of these facts
 	At           time.Time                               // wall clock of the node that collected them
-	// Forecast is nil unless Pacemaker runs the services. It is also nil in maintenance mode, and from an older leader.
+	// Forecast is nil unless Pacemaker runs the services. It is also nil in maintenance mode.
 	Forecast *whatif.ManagerForecast `json:",omitempty"`
 	Extra    Extra                   `json:"-"`
 }

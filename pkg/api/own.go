@@ -8,8 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
-// Own is what a node reports about itself for a status. No decision depends on it. Older versions
-// do not report it.
+// Own is what a node reports about itself for a status. No decision depends on it.
 type Own struct {
 	Links       []netip.Addr                     `json:",omitempty"` // of its node file, in order
 	ClockSynced *bool                            `json:",omitempty"` // NTP synchronises its clock; nil: unknown

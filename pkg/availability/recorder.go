@@ -43,7 +43,7 @@ func (k recorder) Run(ctx context.Context) {
 	for wait := pollInterval; clock.Pause(ctx, wait) == nil; {
 		wait = pollInterval
 		state, _ := k.Cluster.Watch()
-		if !k.Leads() || !state.HasTables() {
+		if !k.Leads() {
 			continue
 		}
 		command, err := next(&state, func() core.View { return k.View(state) }, started, clock.Now(ctx))

@@ -163,11 +163,10 @@ func (s *State) needsFence(f Fence) bool {
 }
 
 // newestFences returns the IDs of each machine's newest fence, and of its newest fence with a proof of node scope.
-// A machine may stay off for months, and OpenNebula's VMs start elsewhere only with that proof. Below level 14 the
-// result is empty.
+// A machine may stay off for months, and OpenNebula's VMs start elsewhere only with that proof.
 func (n *nextState) newestFences() map[uint64]bool {
 	newest := map[uint64]bool{}
-	if n.Level < levelMachines {
+	if !n.recordsMachines() {
 		return newest
 	}
 	fenced, proven := map[NodeName]bool{}, map[NodeName]bool{}

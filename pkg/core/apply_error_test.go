@@ -16,7 +16,7 @@ func TestLeaderChecksReturnApplyError(t *testing.T) {
 		view    View
 	}{
 		"last voter leaves":    {Leave{Node: "n1"}, View{Voters: []NodeName{"n1"}}},
-		"above the level":      {SetRow{}, View{}},
+		"above the level":      {NoteDatabase{}, View{}},
 		"newer member":         {Finalize{Level: Level}, reporting(Level + 1)},
 		"older member":         {Finalize{Level: Level}, reporting(Level - 1)},
 		"member without a key": {Finalize{Level: Level, Keys: map[NodeName][]byte{}}, reporting(Level)},

@@ -3,7 +3,6 @@ package core
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 )
@@ -16,7 +15,7 @@ type BackupPlace struct {
 	CephConf     string `json:",omitempty"` // of another Ceph cluster that has the image; empty: that of the service
 	CephUser     string `json:",omitempty"` // without "client."; empty: keepone's
 	// Key decrypts a directory: one age identity per line. Only requests contain it, never the cluster document.
-	Key string `json:",omitempty"`
+	Key string `json:",omitempty" level:"21"`
 }
 
 // Image returns POOL/IMAGE if the backups are kept in an image.
@@ -100,7 +99,7 @@ type BackupSpec struct {
 	FullAfter int           // number of incremental backups after which the next one is full
 	Keep      int           // number of full backups that are kept, with the incremental ones after each
 	// Declined means that the operator wants no backups of the service. All other fields are then empty.
-	Declined bool `json:",omitempty"`
+	Declined bool `json:",omitempty" level:"21"`
 }
 
 // clockTolerance is how far the clock of the node that has made a backup may be ahead.
@@ -132,16 +131,3 @@ const (
 
 // sealedPrefix marks a sealed secret in the cluster document.
 const sealedPrefix = "sealed:"
-
-// sealsPlaces reports whether a place for backups has sealed secrets, which older versions do not
-// decrypt.
-func (s *Spec) sealsPlaces() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool {
-		from, _ := AddressPassword(svc.Backup.Place.To)
-		hasSealedPassword := from > 0 && strings.HasPrefix(svc.Backup.Place.To[from:], sealedPrefix)
-		return svc.Backup.Place.Environment != "" || hasSealedPassword
-	})
-}
-
-// SealsPlaces reports whether every member decrypts the secrets of a place for backups.
-func (s *State) SealsPlaces() bool { return s.Level >= levelBackupSecrets }

@@ -100,7 +100,7 @@ func endedSafely(prev State, e Entry, before Service) bool {
 		return true
 	}
 	hasShare, hasDatabase := false, false
-	if spec := prev.Spec.Service(before.Name); spec != nil && prev.Level >= levelSafeDefaults {
+	if spec := prev.Spec.Service(before.Name); spec != nil && prev.Level >= LevelSafeDefaults {
 		hasShare = slices.ContainsFunc(spec.Shares, func(s ShareSpec) bool { return !s.ReadOnly })
 		hasDatabase = before.Database.Server != ""
 	}
@@ -116,7 +116,7 @@ func endedSafely(prev State, e Entry, before Service) bool {
 		if have(ProofStorage) {
 			return true
 		}
-		if prev.Level < levelContainedProof && have(ProofBMCOff) {
+		if prev.endsContainedByBMC() && have(ProofBMCOff) {
 			return true
 		}
 	}

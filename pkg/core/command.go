@@ -74,7 +74,7 @@ var commands = []Command{
 	AddEvent{},
 	AddOutage{},
 	SetRow{},
-	// only below level 15, see before_tables.go
+	// only below level 15, see replay_tables.go
 	NoteBackup{},
 	NoteDelivery{},
 	AddWebToken{},

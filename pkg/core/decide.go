@@ -68,7 +68,7 @@ type decider struct {
 
 // propose adds a command and returns true if every member knows the command and Apply accepts it.
 func (d *decider) propose(c Command) bool {
-	if LevelOf(c) > d.s.Level {
+	if CheckProposal(&d.s, c) != nil {
 		return false
 	}
 	s, err := Apply(d.s, Entry{At: d.now, By: d.v.Self, Command: c})

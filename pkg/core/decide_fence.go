@@ -59,7 +59,7 @@ func (d *decider) orderFence(svc Service, reason string, requested bool) {
 		LastHeartbeat:   d.holderLastHeartbeat(g),
 		MayPowerOff:     mayPowerOff && d.canPowerOff(g.Node, g.BootID),
 		WholeNode:       noLease,
-		RecordsPowerOff: d.recordsPowerOff(),
+		RecordsPowerOff: true,
 	})
 }
 
@@ -342,7 +342,7 @@ func (d *decider) startAttempt(f Fence) {
 		Executor:        executors[f.Attempt%len(executors)],
 		Targets:         d.markLeasesOver(d.attemptTargets(f)),
 		MayPowerOff:     d.attemptPowersOff(f),
-		RecordsPowerOff: d.recordsPowerOff(),
+		RecordsPowerOff: true,
 	})
 }
 
@@ -456,7 +456,7 @@ func (d *decider) orderNodeFence(r Request) {
 			Targets:         targets,
 			WholeNode:       true,
 			Request:         r.ID,
-			RecordsPowerOff: d.recordsPowerOff(),
+			RecordsPowerOff: true,
 		})
 	default:
 		d.propose(OrderFence{
@@ -469,7 +469,7 @@ func (d *decider) orderNodeFence(r Request) {
 			LastHeartbeat:   d.lastHeartbeat(r.Node),
 			Reason:          r.fenceReason(d.verdict(r.powerOff())),
 			Request:         r.ID,
-			RecordsPowerOff: d.recordsPowerOff(),
+			RecordsPowerOff: true,
 		})
 	}
 }

@@ -226,14 +226,13 @@ func TestNodeMayBootSlowly(t *testing.T) {
 	checkValues(t, func(x *situation) bool {
 		return gate{x.decider(), Intervention{Kind: PowerOffByPacemaker, Machine: "b"}}.longestWait().Waits()
 	}, variants[bool]{
-		"all have just booted":           expect(true),
-		"it was heard":                   expect(false, editView("b", func(v *NodeView) { v.NeverHeard = false })),
-		"one has been up for long":       expect(false, up("c", slowBootTime)),
-		"one does not report its uptime": expect(false, up("c", 0)),
-		"the old one is silent":          expect(true, up("c", time.Hour), seenAs("c", LiveSuspect)),
-		"one has not reported":           expect(true, noReport("c")),
-		"its own report does not count":  expect(true, up("b", time.Hour)),
-		"the old one has no vote":        expect(false, up("c", time.Hour), func(x *situation) { x.v.Voters = []NodeName{"a"} }),
+		"all have just booted":          expect(true),
+		"it was heard":                  expect(false, editView("b", func(v *NodeView) { v.NeverHeard = false })),
+		"one has been up for long":      expect(false, up("c", slowBootTime)),
+		"the old one is silent":         expect(true, up("c", time.Hour), seenAs("c", LiveSuspect)),
+		"one has not reported":          expect(true, noReport("c")),
+		"its own report does not count": expect(true, up("b", time.Hour)),
+		"the old one has no vote":       expect(false, up("c", time.Hour), func(x *situation) { x.v.Voters = []NodeName{"a"} }),
 	}, slowToBoot("b"))
 }
 

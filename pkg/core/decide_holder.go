@@ -123,7 +123,7 @@ func (d *decider) switchOver(svc Service) {
 		return
 	}
 	d.propose(Release{
-		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: d.nextHolder(found),
+		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: found[0],
 		Reason: fmt.Sprintf("switchover to %s", found[0]),
 		Facts:  &EventFacts{What: WhatReleasedByOperator},
 	})
@@ -159,7 +159,7 @@ func (d *decider) drainHolder(svc Service) bool {
 		return false
 	}
 	return d.propose(Release{
-		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: d.nextHolder(found),
+		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: found[0],
 		Reason: fmt.Sprintf("%s is drained", svc.Grant.Node),
 		Facts:  &EventFacts{What: WhatReleasedForDrain},
 	})

@@ -228,9 +228,6 @@ func powersOffBefore(f, other *Fence) bool {
 	return other == nil || !other.MayPowerOff || f.ID < other.ID
 }
 
-// recordsPowerOff reports whether every member knows the command StartPowerOff.
-func (d *decider) recordsPowerOff() bool { return d.s.Level >= LevelOf(StartPowerOff{}) }
-
 // QuorumRisk returns a warning if rebooting or powering off the node now would cost the quorum, because other voters
 // are unavailable. It returns "" if the cluster would keep its quorum, or if all other voters are available.
 func QuorumRisk(s State, v View, now Time, node NodeName) string {

@@ -93,7 +93,6 @@ func TestAnswerToARollback(t *testing.T) {
 		"starting":              expect(stillOpen, commit(vacate, grantToC)),
 		"a new grant answers":   expect("done: one responds on b", runsOnBAgain),
 		"too late":              expect("failed: not finished in time", elapse(81*time.Second)),
-		"progress is not known": expect(stillOpen, elapse(rollbackTimeout), atLevel(levelHosts)),
 		"stopped":               expect("failed: superseded", commit(stopOne)),
 		"another move":          expect("failed: superseded", otherMove),
 		"removed":               expect("failed: superseded", oneRemoved),

@@ -2,15 +2,6 @@ package core
 
 import "slices"
 
-// nextHolder returns the node that a release names as the next holder: the best candidate. It
-// returns "" while a member does not know that field.
-func (d *decider) nextHolder(found []NodeName) NodeName {
-	if d.s.Level < levelNextHolder {
-		return ""
-	}
-	return found[0]
-}
-
 // chooseDestination returns the node that gets a service without a grant. It prefers the node that
 // the release named, then the best one that the requested move allows, then the best one. A node on
 // which the service has failed since then is used only if there is no other.

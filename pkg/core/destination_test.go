@@ -71,15 +71,10 @@ func TestNewLeaderWaitsForNextHolder(t *testing.T) {
 	}
 }
 
-// TestReleaseNamesNextHolder: an older member would halt at a release that names the next holder.
 func TestReleaseNamesNextHolder(t *testing.T) {
 	s := testState(t, switchover)
 	if r := decided[Release](s, online(s, "a")); len(r) != 1 || r[0].To == "" || r[0].Reason != "switchover to "+string(r[0].To) {
 		t.Errorf("released: %+v", r)
-	}
-	s.Level = levelNextHolder - 1
-	if r := decided[Release](s, online(s, "a")); len(r) != 1 || r[0].To != "" {
-		t.Errorf("released below level 8: %+v", r)
 	}
 }
 
@@ -112,8 +107,8 @@ func TestFailedRunMayResume(t *testing.T) {
 		t.Errorf("what answers is restarted: %+v", r)
 	}
 	s = testState(t, fails)
-	s.Level = levelNextHolder - 1
+	s.Level = levelLostClients - 1
 	if _, err := Apply(s, Entry{At: s.Now, Command: answers}); err == nil {
-		t.Error("an older member refuses that")
+		t.Error("an old log is replayed differently")
 	}
 }

@@ -12,7 +12,7 @@ type Configure struct {
 	Expect   uint64 // version of the document that was edited
 	Document Document
 	Spec     Spec
-	// By and Changes are for the history, from levelPatience on. By is as in Request.By, and Changes contains no secrets.
+	// By and Changes are for the history. By is as in Request.By, and Changes contains no secrets.
 	By      string `json:",omitempty"`
 	Changes string `json:",omitempty"`
 }

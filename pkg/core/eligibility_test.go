@@ -130,7 +130,6 @@ func TestCandidatesAreRanked(t *testing.T) {
 		"no node has the gateway":       expect("a, b, c", uplinkIs("a", known), uplinkIs("c", known)),
 		"only one that is cut off has":  expect("a, b, c", uplinkIs("a", known), uplinkIs("c", cut)),
 		"an older document":             expect("b, c", elapse(time.Minute), editReport("a", func(r *Report) { r.DocumentDigest = "old" })),
-		"a version without digests":     expect("a, b, c", elapse(time.Minute), func(x *situation) { x.s.Document.Digest = "new" }),
 		"traces of the service":         expect("b, c", editReport("a", func(r *Report) { r.Holds = []Target{targetOne} })),
 	}, commit(vacate), ledBy("w"), editOne(func(svc *Service) { svc.LastHolder = "" }))
 }

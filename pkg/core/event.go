@@ -21,7 +21,7 @@ type Event struct {
 	Fence   uint64      `json:",omitempty"`
 	Reason  string
 	Phases  *Phases     `json:",omitempty"`
-	Facts   *EventFacts `json:",omitempty"` // nil for an event from before LevelPatience
+	Facts   *EventFacts `json:",omitempty"` // nil for an event from before level 20
 }
 
 // EventKind is the kind of an event.

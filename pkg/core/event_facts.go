@@ -3,7 +3,7 @@ package core
 import "time"
 
 // EventFacts is what an event means to programs, beside the sentence in its reason. The history stores facts from
-// LevelPatience on. They are shared between States, and must not be changed.
+// level 20 on. They are shared between States, and must not be changed.
 type EventFacts struct {
 	What What
 
@@ -84,14 +84,10 @@ const (
 	WhatNetworkRestored What = "network-restored"
 )
 
-// ForLevel returns a command in the form in which a cluster of that level commits it. Below LevelPatience it has no
-// facts, because older members would halt at them. From that level on, an event without facts is free text.
-func ForLevel(c Command, level int) Command {
+// WithFacts returns a command whose event has facts within their limits. An event without facts is free text.
+func WithFacts(c Command) Command {
 	adjust := func(facts *EventFacts) *EventFacts {
-		switch {
-		case level < levelPatience:
-			return nil
-		case facts == nil:
+		if facts == nil {
 			return freeText
 		}
 		return facts.truncated()
@@ -105,11 +101,6 @@ func ForLevel(c Command, level int) Command {
 		return c
 	case Release:
 		c.Facts = adjust(c.Facts)
-		return c
-	case Configure:
-		if level < levelPatience { // older members would write another event
-			c.By, c.Changes = "", ""
-		}
 		return c
 	case SetRow:
 		if c.EventKind != "" || c.Facts != nil {
@@ -142,12 +133,12 @@ func (n *nextState) addEvent(e Event) {
 }
 
 // addProposedEvent appends the event of a command to the history. It has no facts if the command was proposed just before
-// the cluster reached LevelPatience, and is then read as an older event.
+// the cluster reached level 20, and is then read as an older event.
 func (n *nextState) addProposedEvent(e Event) {
 	e.ID = n.newID()
 	e.At = n.Now
 	e.Wall = n.entry.Wall
-	if n.Level < levelPatience {
+	if !n.hasEventFacts() {
 		e.Facts = nil
 	}
 	n.History = append(n.History[:len(n.History):len(n.History)], e)

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// A member of an older version halts at a command with facts.
-func TestEveryCommandLosesItsFactsBelowTheirLevel(t *testing.T) {
+func TestFactsOfEveryCommandAreTruncated(t *testing.T) {
 	tried := 0
 	for _, kind := range Kinds() {
 		pointer, _ := NewCommand(kind)
@@ -17,13 +16,8 @@ func TestEveryCommandLosesItsFactsBelowTheirLevel(t *testing.T) {
 		}
 		tried++
 		field.Set(reflect.ValueOf(&EventFacts{What: "tried", Detail: strings.Repeat("x", 2*MaxText)}))
-		factsAt := func(level int) *EventFacts {
-			return reflect.ValueOf(ForLevel(commandValue(pointer), level)).FieldByName("Facts").Interface().(*EventFacts)
-		}
-		if got := factsAt(levelPatience - 1); got != nil {
-			t.Errorf("%s keeps its facts", kind)
-		}
-		if got := factsAt(levelPatience); got.What != "tried" || len(got.Detail) > MaxText+len("…") {
+		got := reflect.ValueOf(WithFacts(commandValue(pointer))).FieldByName("Facts").Interface().(*EventFacts)
+		if got.What != "tried" || len(got.Detail) > MaxText+len("…") {
 			t.Errorf("%s has the facts %s with a detail of %d bytes", kind, got.What, len(got.Detail))
 		}
 	}

@@ -11,12 +11,12 @@ const (
 	EventMonitored    EventKind = "monitored"     // it monitors all hosts again
 )
 
-// The kinds of event about the protection of VMs. The holder of the front-end adds them from LevelStorageFence on.
+// The kinds of event about the protection of VMs. The holder of the front-end adds them.
 const (
 	EventUnprotected EventKind = "unprotected" // VMs would not restart after the loss of their host
 	EventProtected   EventKind = "protected"   // those VMs are protected again
 )
 
 // EventCrash records that VMs have crashed on a healthy host, or that keepone has killed a second copy there. The holder of the
-// front-end adds it from LevelPatience on.
+// front-end adds it.
 const EventCrash EventKind = "crash"

@@ -194,7 +194,7 @@ func TestFenceWithoutBMC(t *testing.T) {
 		"it is heard":             {func(*State) {}, FenceAgent, LiveOnline, true, false},
 		"an operator requests it": {func(*State) {}, "op", LiveDown, false, false},
 		"clients are not enough":  {func(s *State) { s.Spec.ClientScope = false }, FenceAgent, LiveDown, false, false},
-		"no member would take it": {func(s *State) { s.Level = levelNoBMC - 1 }, FenceAgent, LiveDown, false, false},
+		"in an old log":           {func(s *State) { s.Level = levelFenceWithoutBMC - 1 }, FenceAgent, LiveDown, false, false},
 	} {
 		s := managedTestState(t)
 		s.Spec.ClientScope = true

@@ -44,7 +44,7 @@ func (s *State) NeedsHuman(name NodeName) string {
 	if !s.managed() || spec == nil || spec.BMC != nil {
 		return ""
 	}
-	if s.acceptsClientScope() && s.Level >= levelNoBMC && s.ServiceWritingOutside(name) == "" {
+	if s.acceptsClientScope() && s.ServiceWritingOutside(name) == "" {
 		return ""
 	}
 	return "it has no BMC: if it is lost, Pacemaker starts nothing until an operator confirms that it is off"

@@ -305,9 +305,6 @@ func (g gate) exceedsLimit() string {
 }
 
 func (g gate) exceedsOSDRate() string {
-	if !g.s.HasTables() {
-		return "keepone can't count the marks until the upgrade is finalized"
-	}
 	if len(g.s.recentOSDMarks(g.Machine, g.now)) < maxOSDMarks {
 		return ""
 	}

@@ -68,7 +68,6 @@ func TestGateWaits(t *testing.T) {
 			"alone, for a minute":          expect(""),
 			"alone, a little less":         expect("silence 1s", downFor("c", 59*s)),
 			"a value in the document":      expect("silence 10s", downFor("c", 10*s), configured),
-			"an unfinished upgrade":        expect("silence 5s", downFor("c", 10*s), atLevel(levelPatience-1)),
 			"with a host":                  expect("network-event 4m0s", downFor("h1", 68*s)),
 			"with a host, long ago":        expect("", downFor("c", 5*m), downFor("h1", 5*m)),
 			"a host fell silent earlier":   expect("", downFor("h1", 71*s)),
@@ -203,7 +202,7 @@ func TestFinalizeKeepsVMsAfterOfTheDocument(t *testing.T) {
 	}
 }
 
-// A leader of version 0.4 orders this during an upgrade.
+// The log of version 0.4 can contain this.
 func TestPowerOffForCephNamesItsReason(t *testing.T) {
 	x := newSituation(t, commit(fenceB))
 	id := x.fence().ID
@@ -211,9 +210,6 @@ func TestPowerOffForCephNamesItsReason(t *testing.T) {
 	const want = "power-off ordered by c: Ceph waits for it, so its storage can't be cut off"
 	if got := x.s.History[len(x.s.History)-1].Reason; got != want {
 		t.Errorf("the event says %q", got)
-	}
-	if level := LevelOf(AssignFence{CephWaits: true}); level != levelHangs {
-		t.Errorf("the command has level %d", level)
 	}
 }
 

@@ -219,8 +219,7 @@ func (g gate) waitForSlowBoot() (Time, string) {
 		if name == g.Machine || v.Live != LiveOnline || v.Report == nil {
 			continue
 		}
-		// An older version reports no uptime, and counts as up for long.
-		longest = max(longest, cmp.Or(v.Report.Uptime, slowBootTime))
+		longest = max(longest, v.Report.Uptime)
 	}
 	return g.now.Add(slowBootTime - longest), "the other nodes have just booted or reconnected, and it may be slower"
 }

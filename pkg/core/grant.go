@@ -151,7 +151,7 @@ func (c Started) apply(n *nextState) error {
 // MayResume reports whether a failed run counts as running again once it passes its probes. A run may recover
 // before the leader replaces it, during maintenance mode or a back-off. A healthy service is not restarted.
 func (s *State) MayResume(g Grant) bool {
-	return s.Level >= levelResume && g.Phase == PhaseFailed && !g.Staged
+	return s.resumesFailedRuns() && g.Phase == PhaseFailed && !g.Staged
 }
 
 // firstStartedEvent returns the event for the first time that the service passes its probes under a grant. After a

@@ -13,14 +13,10 @@ func (s *State) HostKeyGeneration(host NodeName) uint64 {
 	return generation
 }
 
-// RevokeHostKey returns the command that gives the guard of a host another key. It returns false below level 16, because
-// older members would keep the revoked key and refuse the new one.
-func (s *State) RevokeHostKey(host NodeName) (SetRow, bool) {
-	if s.Level < levelHostKeys {
-		return SetRow{}, false
-	}
+// RevokeHostKey returns the command that gives the guard of a host another key.
+func (s *State) RevokeHostKey(host NodeName) SetRow {
 	return SetRow{
 		Table: TableHostKeys, Key: string(host), Expect: s.Tables[TableHostKeys][string(host)].Version,
 		Value: fmt.Sprint(s.HostKeyGeneration(host) + 1),
-	}, true
+	}
 }

@@ -3,9 +3,6 @@ package core
 // updateHostShutdowns keeps a row in TableShutdowns for each standalone host from the announcement of its shutdown until it
 // runs again. The announcement is only in its last heartbeats, which a daemon that starts later has not received.
 func (d *decider) updateHostShutdowns() {
-	if d.s.Level < levelPatience { // an older leader would not remove the row
-		return
-	}
 	d.forgetRemovedMachines(TableShutdowns)
 	for _, host := range d.s.Spec.Hosts {
 		key := string(host.Name)

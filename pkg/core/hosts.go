@@ -100,7 +100,7 @@ type GuestsSpec struct {
 	// NoCrashRestart means that a VM whose process dies on a healthy host is only reported.
 	NoCrashRestart bool `json:",omitempty"`
 	// NoAutoSetup means that only an operator runs the setup of the front-end.
-	NoAutoSetup bool `json:",omitempty"`
+	NoAutoSetup bool `json:",omitempty" level:"21"`
 }
 
 // The defaults of GuestsSpec.
@@ -110,16 +110,10 @@ const (
 	DefaultStartsPerHost = 4
 )
 
-// guestsAfterBeforePatience is the default of guests_after below levelPatience, which all members then share.
-const guestsAfterBeforePatience = 15 * time.Second
-
 // GuestsAfter returns how long one silent machine is left alone for a front-end. Without a service it returns the longest
 // time of all front-ends.
 func (s *State) GuestsAfter(service ServiceName) time.Duration {
-	byDefault := DefaultGuestsAfter
-	if s.Level < levelPatience {
-		byDefault = guestsAfterBeforePatience
-	}
+	byDefault := s.defaultGuestsAfter()
 	if spec := s.Spec.Service(service); spec != nil {
 		return cmp.Or(spec.Guests.After, byDefault)
 	}
@@ -140,7 +134,7 @@ func (n *nextState) keepGuestsAfter(values map[ServiceName]time.Duration) {
 	}
 }
 
-// WithDefaults returns the settings with a value in each field. State.GuestsAfter also considers an unfinished upgrade.
+// WithDefaults returns the settings with a value in each field.
 func (g GuestsSpec) WithDefaults() GuestsSpec {
 	g.After = cmp.Or(g.After, DefaultGuestsAfter)
 	g.StartsPerHost = cmp.Or(g.StartsPerHost, DefaultStartsPerHost)

@@ -4,7 +4,7 @@ package core
 const publicKeySize = 32
 
 // PublicKeys returns the keys of a member as Join and Node store them: the public key of its
-// heartbeats and, from level 8, that of its certificate.
+// heartbeats and that of its certificate.
 func PublicKeys(heartbeat, certificate []byte) []byte {
 	return append(append([]byte{}, heartbeat...), certificate...)
 }
@@ -17,9 +17,6 @@ func (n Node) CertificateKey() []byte {
 	}
 	return n.PublicKey[publicKeySize:]
 }
-
-// HasCertificateKeys reports whether State may contain the keys of the members' certificates.
-func (s *State) HasCertificateKeys() bool { return s.Level >= levelCertificateKeys }
 
 // addCertificateKeys adds the certificate's key to each member that only has a heartbeat key.
 func (n *nextState) addCertificateKeys(keys map[NodeName][]byte) {

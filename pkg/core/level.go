@@ -8,62 +8,21 @@ import (
 	"time"
 )
 
-// LevelOf returns the lowest State.Level at which the command may be committed.
+// LevelOf returns the lowest State.Level at which the command may be committed, or 0 if OldestLevel knows it.
 func LevelOf(c Command) int {
 	switch c := commandValue(c).(type) {
-	case AddEvent:
-		return max(levelEvents, levelIf(c.EventKind == EventRepair, levelHosts), levelIf(c.isPowerOn(), levelPatience))
-	case StartPowerOff, Finalize:
-		return levelPowerOffs
-	case PowerOn:
-		return levelPowerOn
-	case SetWatchdog:
-		return levelWatchdog
-	case IssueToken:
-		return levelIf(c.Invites, levelInvitations)
-	case AddRequest:
-		return max(
-			levelIf(c.RequestKind == RequestRollback, levelSnapshots),
-			levelIf(c.RequestKind == RequestHostFence, levelHosts),
-			levelIf(c.Operation != "", levelOperations),
-			levelIf(c.Epoch != 0, levelRequestEpoch),
-			levelIf(c.Basis != RowVersion{}, levelPatience),
-		)
-	case Join:
-		if c.Configure != nil {
-			return max(LevelOf(*c.Configure), levelInvitations)
-		}
-		return levelIf(len(c.PublicKey) > publicKeySize, levelCertificateKeys)
-	case AddOutage:
-		return levelOutages
-	case NoteBackup:
-		return levelBackups
-	case NoteDelivery:
-		return levelNotifications
-	case AddWebToken, RevokeWebToken:
-		return levelWebTokens
-	case TurnBack, Compared, NoteRollback:
-		return levelRollbackRecords
-	case BeginOperation:
-		return max(levelOperations, levelIf(c.OperationKind == OperationLeave, levelSafeDefaults))
-	case RenewOperation, EndOperation:
-		return levelOperations
-	case SetRow:
-		return levelTables
-	case Release:
-		return levelIf(c.To != "", levelNextHolder)
-	case RunFailed:
-		return levelIf(c.Wait != RepairWait{}, levelHostSettings)
-	case Contained:
-		return max(levelIf(c.Failure != "", levelContainedFailure), levelIf(c.SharesWritten, levelSafeDefaults))
-	case NoteDatabase:
-		return levelSafeDefaults
-	case OrderFence:
-		return levelIf(c.RecordsPowerOff, levelPowerOffs)
-	case AssignFence:
-		return max(levelIf(c.RecordsPowerOff, levelPowerOffs), levelIf(c.CephWaits, levelHangs))
 	case Configure:
 		return levelOfSpec(c.Spec)
+	case Join:
+		if c.Configure != nil {
+			return LevelOf(*c.Configure)
+		}
+	case BeginOperation:
+		return levelIf(c.OperationKind == OperationLeave, LevelSafeDefaults)
+	case Contained:
+		return levelIf(c.SharesWritten, LevelSafeDefaults)
+	case NoteDatabase:
+		return LevelSafeDefaults
 	}
 	return 0
 }
@@ -77,6 +36,30 @@ func levelIf(uses bool, level int) int {
 
 // ErrLevel is returned for commands that need a higher level than the cluster's.
 var ErrLevel = errors.New("it needs the new version on every node: upgrade them, then run `keepone upgrade finalize`")
+
+// ErrTooOld is returned for commands in a cluster that IsTooOld.
+var ErrTooOld = errors.New("this version changes nothing in a cluster that was not finalized with version " + OldestVersion +
+	". Install this version on every node in maintenance mode, then run `keepone upgrade finalize`. " +
+	"Or install " + OldestVersion + " node by node, and finalize that upgrade first")
+
+// IsTooOld reports whether the cluster is below OldestLevel. Its data is readable, but its members may run versions that
+// this one does not work with. A daemon then only takes part in Raft, and waits for the Finalize.
+func (s *State) IsTooOld() bool { return s.Cluster != "" && s.Level < OldestLevel }
+
+// CheckProposal returns an error if a member may not know the command. This is the only check of the upgrade policy.
+func CheckProposal(s *State, c Command) error {
+	switch commandValue(c).(type) {
+	case Init, Finalize, Leave: // a lost member must not prevent the Finalize. See CheckMemberLevels
+		return nil
+	}
+	switch {
+	case s.IsTooOld():
+		return &ApplyError{Kind: c.Kind(), Err: ErrTooOld}
+	case LevelOf(c) > s.Level:
+		return &ApplyError{Kind: c.Kind(), Err: ErrLevel}
+	}
+	return nil
+}
 
 // CheckWithView returns an error if the leader's observations forbid committing the command. view
 // returns the leader's View.
@@ -149,10 +132,15 @@ func CheckMemberLevels(s State, c Command, view func() View) error {
 		}
 		return nil
 	}
-	if LevelOf(c) > s.Level {
-		return &ApplyError{Kind: c.Kind(), Err: ErrLevel}
+	if leave, ok := commandValue(c).(Leave); ok && s.IsTooOld() {
+		v := view()
+		for _, name := range s.NodeNames() {
+			if r := v.Nodes[name].Report; name != leave.Node && r != nil && r.Level < Level {
+				return &ApplyError{Kind: c.Kind(), Err: ErrTooOld}
+			}
+		}
 	}
-	return nil
+	return CheckProposal(&s, c)
 }
 
 // MembersBelowLevel returns, with the reason, each member that does not report the level, or whose
@@ -175,7 +163,7 @@ func MembersBelowLevel(s State, v View, level int) []string {
 
 // FinalizeDue reports whether every member knows a higher level than the cluster's.
 func FinalizeDue(s State, v View) bool {
-	return len(s.Nodes) > 0 && len(MembersBelowLevel(s, v, max(s.Level+1, levelPowerOffs))) == 0
+	return len(s.Nodes) > 0 && len(MembersBelowLevel(s, v, max(s.Level, OldestLevel)+1)) == 0
 }
 
 // CheckLevel returns an error if this version is too old for a cluster of that level.
@@ -194,7 +182,7 @@ type Finalize struct {
 	Version string // version of the nodes, shown to operators
 	By      string
 	Keys    map[NodeName][]byte `json:",omitempty"` // public keys of the members' certificates
-	// GuestsAfter contains the values of guests_after in the cluster document. Versions below levelPatience left a value
+	// GuestsAfter contains the values of guests_after in the cluster document. Versions below level 20 left a value
 	// out of Spec if it was their default, and it must not follow the new default.
 	GuestsAfter map[ServiceName]time.Duration `json:",omitempty"`
 	// Configure gives the cluster document the defaults of the new level in the same step. Its new version makes each
@@ -211,7 +199,7 @@ func (c Finalize) apply(n *nextState) error {
 	if c.Level < n.Level || changesNothing {
 		return fmt.Errorf("the last upgrade is finalised already: %w", ErrRefused)
 	}
-	if !n.HasTables() && c.Level >= levelTables {
+	if !n.hasTables() && c.Level >= levelTables {
 		n.moveIntoTables()
 	}
 	n.Level = c.Level

@@ -7,67 +7,20 @@ import (
 	"time"
 )
 
-// upgraded returns a State that an older version created, and the View after all members but the
+// upgraded returns a State that the previous release created, and the View after all members but the
 // named ones were upgraded.
 func upgraded(t *testing.T, behind ...NodeName) (State, View) {
 	t.Helper()
 	s := testState(t)
-	s.Level = 0
+	s.Level = OldestLevel
 	v := online(s, "a")
 	for _, node := range v.Nodes {
 		node.Report.Level, node.Report.Version = Level, "2"
 	}
 	for _, name := range behind {
-		v.Nodes[name].Report.Level, v.Nodes[name].Report.Version = 0, "1"
+		v.Nodes[name].Report.Level, v.Nodes[name].Report.Version = OldestLevel, "1"
 	}
 	return s, v
-}
-
-// TestNothingNewBeforeFinalize: an older member would halt at new commands, even if it is off now.
-func TestNothingNewBeforeFinalize(t *testing.T) {
-	s, v := upgraded(t)
-	see := func() View { return v }
-	orders := func() []OrderFence { return decided[OrderFence](apply(t, s, requestFenceB), v) }
-	news := []Command{
-		AddEvent{EventKind: EventProblem, Reason: "r"},
-		&StartPowerOff{},
-		OrderFence{RecordsPowerOff: true},
-		AssignFence{RecordsPowerOff: true},
-		Configure{Spec: Spec{PowerOffsPerHour: 1}},
-		IssueToken{Invites: true},
-		AddRequest{RequestKind: RequestRollback},
-		TurnBack{},
-		Compared{},
-		Configure{Spec: Spec{Services: []ServiceSpec{{Volume: VolumeSpec{Snapshots: SnapshotSpec{Daily: 1}}}}}},
-		Join{Configure: &Configure{}},
-		Configure{Spec: Spec{Services: []ServiceSpec{{MoveAfter: time.Minute}}}},
-		Configure{Spec: Spec{Services: []ServiceSpec{{Volume: VolumeSpec{Cache: CacheSpec{Group: "ssd", Size: 1}}}}}},
-	}
-	for _, c := range news {
-		if err := CheckMemberLevels(s, c, see); !errors.Is(err, ErrLevel) {
-			t.Errorf("%s %+v: %v", c.Kind(), c, err)
-		}
-	}
-	for _, c := range []Command{AddRequest{}, OrderFence{}, AssignFence{}, Configure{}} {
-		if err := CheckMemberLevels(s, c, see); err != nil {
-			t.Errorf("%s: %v", c.Kind(), err)
-		}
-	}
-	if d := (&decider{s: s, v: v}); d.propose(news[0]) || !d.propose(fenceB) {
-		t.Errorf("decided %+v", d.commands)
-	}
-	if o := orders(); len(o) != 1 || o[0].RecordsPowerOff {
-		t.Errorf("ordered %+v", o)
-	}
-	s = apply(t, s, Finalize{Level: Level, Version: "2", By: "op"})
-	for _, c := range news {
-		if err := CheckMemberLevels(s, c, see); err != nil {
-			t.Errorf("finalised: %s: %v", c.Kind(), err)
-		}
-	}
-	if o := orders(); len(o) != 1 || !o[0].RecordsPowerOff {
-		t.Errorf("finalised: ordered %+v", o)
-	}
 }
 
 // TestFinalizeNeedsAllMembers: an upgrade can be finalised once, after every member has reported
@@ -157,5 +110,44 @@ func TestJoinNeedsToken(t *testing.T) {
 		if err := CheckWithView(s, &Join{Node: "c", TokenID: token, TokenHash: "h"}, func() View { return View{Settled: true} }); (err == nil) != want {
 			t.Errorf("token %s: %v", token, err)
 		}
+	}
+}
+
+// TestNothingNewBeforeFinalize: a member of the previous release would halt at a new command, even if it is off now.
+func TestNothingNewBeforeFinalize(t *testing.T) {
+	s, v := upgraded(t)
+	see := func() View { return v }
+	isNew := NoteDatabase{Service: "one", Epoch: 1, Run: 1, Server: "db1"}
+	if err := CheckMemberLevels(s, isNew, see); !errors.Is(err, ErrLevel) {
+		t.Errorf("a new command: %v", err)
+	}
+	if err := CheckMemberLevels(s, fenceB, see); err != nil {
+		t.Errorf("a released command: %v", err)
+	}
+	s = apply(t, s, Finalize{Level: Level, Version: "2", By: "op"})
+	if err := CheckMemberLevels(s, isNew, see); err != nil {
+		t.Errorf("after the Finalize: %v", err)
+	}
+}
+
+// TestOldClusterOnlyFinalizes: below OldestLevel a leader decides nothing, and commits only what leads to the Finalize.
+func TestOldClusterOnlyFinalizes(t *testing.T) {
+	s, v := upgraded(t, "c")
+	s.Level = OldestLevel - 1
+	see := func() View { return v }
+	if d := (&decider{s: s, v: v}); d.propose(fenceB) {
+		t.Errorf("decided %+v", d.commands)
+	}
+	for _, c := range []Command{fenceB, switchover, Leave{Node: "w"}} {
+		if err := CheckMemberLevels(s, c, see); !errors.Is(err, ErrTooOld) {
+			t.Errorf("%s: %v", c.Kind(), err)
+		}
+	}
+	if err := CheckMemberLevels(s, Leave{Node: "c"}, see); err != nil {
+		t.Errorf("the removal of the last older member: %v", err)
+	}
+	v.Nodes["c"].Report.Level = Level
+	if err := CheckMemberLevels(s, Finalize{Level: Level}, see); err != nil || !FinalizeDue(s, v) {
+		t.Errorf("the Finalize: %v", err)
 	}
 }

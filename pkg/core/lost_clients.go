@@ -17,7 +17,7 @@ import (
 // holder then cuts them off, in case the new volume is the old one under another name.
 func (n *nextState) setLostClientsAside(c Command) (putBack func(), err error) {
 	configure, ok := commandValue(c).(Configure)
-	if !ok || n.Level < levelLostClients {
+	if !ok || !n.tracksLostClients() {
 		return func() {}, nil
 	}
 	aside := map[ServiceName][]Client{}
@@ -65,7 +65,7 @@ func (s *State) howToProveOff(c Client) string {
 // without it. Its clients are then gone. A new machine under the node's name proves nothing. While
 // the service has a grant, superviseGrant handles this (I3).
 func (d *decider) proveLostClientsOff(svc Service) {
-	if d.s.Level < levelLostClients || svc.Grant != nil {
+	if svc.Grant != nil {
 		return
 	}
 	for _, c := range svc.LostClients {
@@ -93,7 +93,7 @@ func (s *State) joinedSince(node NodeName, service ServiceName, epoch Epoch) boo
 // are kept until then.
 func (s *State) hasLostClients(boot BootID) bool {
 	for _, svc := range s.Services {
-		if s.Level >= levelLostClients && slices.ContainsFunc(svc.LostClients, func(c Client) bool { return c.BootID == boot }) {
+		if s.tracksLostClients() && slices.ContainsFunc(svc.LostClients, func(c Client) bool { return c.BootID == boot }) {
 			return true
 		}
 	}

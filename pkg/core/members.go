@@ -30,7 +30,7 @@ func (c Init) apply(n *nextState) error {
 	n.Cluster = c.Cluster
 	n.Spec = c.Spec
 	n.Level = c.Level
-	if c.Level >= levelSafeDefaults {
+	if c.Level >= LevelSafeDefaults {
 		n.FoundedAtLevel = c.Level
 	}
 	n.Document = c.Document

@@ -141,7 +141,7 @@ func (m Machine) LastDown() Time { return max(m.Booted, m.Proof.At) }
 
 // updateMachine changes the record of a machine, and removes the records of machines that have left the cluster.
 func (n *nextState) updateMachine(name NodeName, change func(*Machine)) {
-	if n.Level < levelMachines {
+	if !n.recordsMachines() {
 		return
 	}
 	all := maps.Clone(n.Machines)

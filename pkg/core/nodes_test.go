@@ -40,7 +40,7 @@ func TestMachines(t *testing.T) {
 	if _, there := s.Machines["kvm7"]; there || len(s.Machines) != len(s.Nodes) {
 		t.Errorf("machines that are not in the cluster: %v", s.Machines)
 	}
-	s.Level, s.Machines = levelMachines-1, nil
+	s.Level, s.Machines = levelOperations-1, nil
 	s, err := Apply(s, Entry{At: s.Now.Add(time.Second), Command: Boot{Node: "c", BootID: "c3"}})
 	if err != nil || s.Machines != nil {
 		t.Errorf("below its level State has %v, %v", s.Machines, err)

@@ -209,8 +209,8 @@ func (s *State) includesUpgrade(tokens []string) bool {
 // yieldsToUpgrade reports whether the rollback of a failed upgrade may begin during an operation that excludes other
 // rollbacks. A drain or a failover would otherwise leave the service with a half upgraded volume.
 func (s *State) yieldsToUpgrade(running Operation) bool {
-	if s.Level < levelUpgradeRollback {
-		return false // members of an older version refuse it
+	if !s.rollsBackInterruptedUpgrades() {
+		return false
 	}
 	if running.Kind == OperationDrain {
 		return slices.ContainsFunc(s.NodeNames(), func(name NodeName) bool {
@@ -266,8 +266,8 @@ func ExcludedBy(running Operation, kind OperationKind) error {
 
 // checkOperations returns an error if a running operation excludes the request.
 func (n *nextState) checkOperations(c AddRequest) error {
-	if n.Level < levelOperations {
-		return nil // members of an older version accept it
+	if !n.recordsOperations() {
+		return nil
 	}
 	switch c.RequestKind {
 	case RequestRollback:
@@ -332,7 +332,7 @@ func (RenewOperation) Kind() string { return "RenewOperation" }
 func (EndOperation) Kind() string { return "EndOperation" }
 
 func (c BeginOperation) apply(n *nextState) error {
-	if n.Level < LevelOf(c) {
+	if !n.recordsOperations() || n.Level < LevelOf(c) {
 		return ErrLevel // a member of an older version does not know the command, or its kind
 	}
 	node, member := n.Nodes[c.Node]

@@ -35,8 +35,8 @@ type AddOutage struct {
 func (AddOutage) Kind() string { return "AddOutage" }
 
 func (c AddOutage) apply(n *nextState) error {
-	if n.Level < levelOutages {
-		return ErrLevel // a member of an older version does not know the command
+	if !n.recordsOutages() {
+		return ErrLevel
 	}
 	if _, err := n.service(c.Service); err != nil {
 		return err
@@ -50,9 +50,6 @@ func (c AddOutage) apply(n *nextState) error {
 // one starts with one of ends, and lasts until the service continues, or responds under its next grant. These are the
 // only outages that the history can't show by itself, because nothing is committed without a quorum.
 func Outages(s State, ends []LeaseEnd) []AddOutage {
-	if s.Level < levelOutages {
-		return nil
-	}
 	var list []AddOutage
 	for _, end := range ends {
 		if end.PausedFor > 0 {

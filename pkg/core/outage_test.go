@@ -54,8 +54,7 @@ func TestNoOutage(t *testing.T) {
 		"the history begins after it": func(s *State, _ *LeaseEnd) {
 			s.History = append(slices.Repeat([]Event{{At: s.History[1].At}}, maxEvents), s.History[1:]...)
 		},
-		"members of an older version": func(s *State, _ *LeaseEnd) { s.Level = levelOutages - 1 },
-		"a later run ended":           func(_ *State, end *LeaseEnd) { end.Epoch = 2 },
+		"a later run ended": func(_ *State, end *LeaseEnd) { end.Epoch = 2 },
 		"a failover that counts it all": func(s *State, _ *LeaseEnd) {
 			s.History[1].Kind, s.History[1].Phases.Detect = EventFailover, time.Minute
 		},
@@ -77,10 +76,10 @@ func TestNoOutage(t *testing.T) {
 	}
 }
 
-// TestOutageNeedsLevel: a member of an older version would halt at the command.
+// TestOutageNeedsLevel: an old log is replayed as its version has applied it.
 func TestOutageNeedsLevel(t *testing.T) {
 	s := testState(t)
-	s.Level = levelOutages - 1
+	s.Level = levelLostClients - 1
 	if _, err := Apply(s, Entry{Command: AddOutage{Service: "one"}}); !errors.Is(err, ErrLevel) {
 		t.Error(err)
 	}

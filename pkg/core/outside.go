@@ -30,7 +30,7 @@ type NoteDatabase struct {
 func (NoteDatabase) Kind() string { return "NoteDatabase" }
 
 func (c NoteDatabase) apply(n *nextState) error {
-	if n.Level < levelSafeDefaults {
+	if n.Level < LevelSafeDefaults {
 		return ErrLevel
 	}
 	svc, err := n.service(c.Service)
@@ -86,7 +86,7 @@ type OutsideWrites struct {
 // does not write to a share can't be its second writer.
 func (s *State) OutsideWrites(name ServiceName) OutsideWrites {
 	spec := s.Spec.Service(name)
-	if spec == nil || s.Level < levelSafeDefaults {
+	if spec == nil || s.Level < LevelSafeDefaults {
 		return OutsideWrites{}
 	}
 	writes := OutsideWrites{Database: s.Services[name].Database.Server}

@@ -40,7 +40,7 @@ func (d *decider) awaitsHolder(v NodeView) bool {
 	ago, wasLost := d.quorumReturned()
 	hasNewQuorum := wasLost && ago < holderReturnTime
 	hasNewContact := v.NeverHeard && v.Silent < holderReturnTime
-	return d.s.Level >= levelPatience && (hasNewQuorum || hasNewContact)
+	return hasNewQuorum || hasNewContact
 }
 
 // ReleaseUnrenewed returns the order to release a service that stays paused although the leader renews its lease. It
@@ -62,7 +62,7 @@ func ReleaseUnrenewed(s State, v View, now Time, paused Target) (Release, bool) 
 // countsAsFailure reports whether the end of a run leads to a back-off, and counts against its node. An expired lease
 // says nothing about the service, and usually nothing about the node.
 func (s *State) countsAsFailure(reason string) bool {
-	return s.Level < levelPatience || reason != StoppedAtLeaseEnd
+	return s.countsExpiredLeases() || reason != StoppedAtLeaseEnd
 }
 
 // pauseOutage returns the outage for a pause after which the service has continued. It returns false if the history has

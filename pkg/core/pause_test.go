@@ -33,12 +33,11 @@ func TestHolderGetsTimeAfterALostQuorum(t *testing.T) {
 	}
 	orders := func(x *situation) string { return x.proposed(func(d *decider) { d.superviseGrant(x.one()) }) }
 	checkValues(t, orders, variants[string]{
-		"only the holder fell silent":    expect("OrderFence", silent(3*time.Second, false)),
-		"the others have just returned":  expect("", silent(holderReturnTime-1, true)),
-		"its time is over":               expect("OrderFence", silent(holderReturnTime, true)),
-		"a majority has just returned":   expect("", silent(time.Minute, false), othersReturned(time.Second)),
-		"it has returned earlier":        expect("OrderFence", silent(time.Minute, false), othersReturned(holderReturnTime)),
-		"an older version has killed it": expect("OrderFence", silent(3*time.Second, true), atLevel(levelPatience-1)),
+		"only the holder fell silent":   expect("OrderFence", silent(3*time.Second, false)),
+		"the others have just returned": expect("", silent(holderReturnTime-1, true)),
+		"its time is over":              expect("OrderFence", silent(holderReturnTime, true)),
+		"a majority has just returned":  expect("", silent(time.Minute, false), othersReturned(time.Second)),
+		"it has returned earlier":       expect("OrderFence", silent(time.Minute, false), othersReturned(holderReturnTime)),
 	}, lost("b"))
 }
 
@@ -63,9 +62,9 @@ func TestExpiredLeaseIsNoFailure(t *testing.T) {
 	}
 	counts := func(x *situation) [2]int { return [2]int{len(x.one().Failures), len(x.one().AvoidUntil)} }
 	checkValues(t, counts, variants[[2]int]{
-		"an expired lease":      expect([2]int{0, 0}, vacated(StoppedAtLeaseEnd)),
-		"another failure":       expect([2]int{1, 1}, vacated("the container exited")),
-		"with an older version": expect([2]int{1, 1}, atLevel(levelPatience-1), vacated(StoppedAtLeaseEnd)),
+		"an expired lease": expect([2]int{0, 0}, vacated(StoppedAtLeaseEnd)),
+		"another failure":  expect([2]int{1, 1}, vacated("the container exited")),
+		"in an old log":    expect([2]int{1, 1}, atLevel(levelPatience-1), vacated(StoppedAtLeaseEnd)),
 	})
 }
 

@@ -149,8 +149,7 @@ func (d *decider) ineligibleReason(svc Service, name NodeName) string {
 		return "being fenced"
 	case checked && !ready.OK:
 		return ready.Reason
-	case v.Report.DocumentDigest != "" && !d.s.UsesDocument(v.Report, d.now):
-		// empty: an older version does not report it
+	case !d.s.UsesDocument(v.Report, d.now):
 		return "it still uses an older cluster document"
 	case v.Report.holds(svc.Name):
 		return "an earlier start has not been cleaned up" + prefixed(": ", v.Report.Leftovers[svc.Name])

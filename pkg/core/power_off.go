@@ -66,7 +66,7 @@ func (c StartPowerOff) apply(n *nextState) error {
 	kept = append(kept, PowerOff{Node: f.Node, BootID: f.BootID, Fence: f.ID, Attempt: f.Attempt, At: n.Now})
 	n.PowerOffs = kept[max(0, len(kept)-maxPowerOffs):]
 	reason := fmt.Sprintf("power-off ordered by %s", f.Executor)
-	if n.Level >= levelContainedProof {
+	if n.explainsPowerOffs() {
 		reason += ": " + n.powerOffReason(f)
 	}
 	n.addEvent(Event{
@@ -141,12 +141,12 @@ func (s *State) RecentlyPoweredOff(now Time) []string { return s.poweredOffExcep
 
 // poweredOffExcept returns the nodes, or else the standalone hosts, that were powered off within the last hour, except
 // the given boot. The two are counted separately, so that a lost holder can still be powered off after the loss of
-// several hosts. Below level 14 they count together.
+// several hosts.
 func (s *State) poweredOffExcept(boot BootID, hosts bool, now Time) []string {
 	var machines []string
 	seen := map[BootID]bool{boot: true}
 	for _, earlier := range s.PowerOffs {
-		counts := s.Level < levelMachines || earlier.BootID.isStandaloneHost() == hosts
+		counts := !s.recordsMachines() || earlier.BootID.isStandaloneHost() == hosts
 		if counts && !seen[earlier.BootID] && now.Sub(earlier.At) < powerOffWindow {
 			seen[earlier.BootID] = true
 			machines = append(machines, string(earlier.Node))

@@ -91,7 +91,7 @@ func (s *State) isStillFenced(f Fence) bool {
 		node := s.Nodes[f.Node]
 		return node.BootID == f.BootID && node.State == NodeFenced
 	}
-	if s.Level < levelPatience || s.Spec.Host(f.Node) == nil {
+	if !s.powersOnHosts() || s.Spec.Host(f.Node) == nil {
 		return false
 	}
 	return !slices.ContainsFunc(s.PowerOffs, func(later PowerOff) bool { return later.Node == f.Node && later.Fence > f.ID })
@@ -134,8 +134,7 @@ func (s *State) wantsPowerOn(f Fence) bool {
 // isWantedOff reports whether an operator or Pacemaker wanted the machine off, at the time of the fence or since. A
 // request that State has forgotten counts as theirs.
 func (s *State) isWantedOff(f Fence) bool {
-	isForFrontEnd := s.Level >= levelPatience && s.isOnlyForFrontEnd(f)
-	if f.WholeNode && f.Request != 0 && !isForFrontEnd {
+	if f.WholeNode && f.Request != 0 && !s.isOnlyForFrontEnd(f) {
 		return true
 	}
 	return slices.ContainsFunc(s.Requests, func(r Request) bool {

@@ -102,27 +102,26 @@ func TestPowerOnAfterARequest(t *testing.T) {
 		}
 		t.Run(string(name), func(t *testing.T) {
 			checkValues(t, ordersPowerOn, variants[bool]{
-				"of a front-end":              expect(true, off),
-				"of an operator":              expect(false, poweredOff(byOperator)),
-				"an operator follows":         expect(false, off, commit(byOperator)),
-				"its author is forgotten":     expect(false, off, forgotten),
-				"it was off already":          expect(false, commit(request), requestsHandled, provenOffByBMC, requestsHandled),
-				"its VMs need the proof":      expect(false, off, inUse, elapse(maxProofUse-time.Minute)),
-				"they need it for too long":   expect(true, off, inUse, elapse(maxProofUse)),
-				"the front-end asks again":    expect(false, off, commit(request)),
-				"it has been on since":        expect(false, off, wasOn),
-				"before the upgrade is final": expect(false, off, atLevel(levelHangs)),
-				"under Pacemaker":             expect(false, off, underPacemaker),
+				"of a front-end":            expect(true, off),
+				"of an operator":            expect(false, poweredOff(byOperator)),
+				"an operator follows":       expect(false, off, commit(byOperator)),
+				"its author is forgotten":   expect(false, off, forgotten),
+				"it was off already":        expect(false, commit(request), requestsHandled, provenOffByBMC, requestsHandled),
+				"its VMs need the proof":    expect(false, off, inUse, elapse(maxProofUse-time.Minute)),
+				"they need it for too long": expect(true, off, inUse, elapse(maxProofUse)),
+				"the front-end asks again":  expect(false, off, commit(request)),
+				"it has been on since":      expect(false, off, wasOn),
+				"under Pacemaker":           expect(false, off, underPacemaker),
 			}, lost("c"), editSpec(func(s *Spec) { s.PowerOn = true }))
 		})
 	}
 }
 
-// Members of an older version refuse these commands, so all members have to.
+// An old log is replayed as its version has applied it.
 func TestPowerOnNeedsItsLevel(t *testing.T) {
 	x := newSituation(t, editSpec(func(s *Spec) { s.PowerOn = true }), commit(hostFenceKVM7), requestsHandled, powerOffBegun, provenOffByBMC)
 	for _, c := range []Command{PowerOn{Fence: x.fence().ID, By: "a"}, PowerOnEvent("kvm7", "op")} {
-		for _, level := range []int{levelHangs, levelPatience} {
+		for _, level := range []int{levelPatience - 1, levelPatience} {
 			x.s.Level = level
 			if _, err := Apply(x.s, Entry{At: x.s.Now, Command: c}); (err == nil) != (level == levelPatience) {
 				t.Errorf("%s at level %d: %v", c.Kind(), level, err)

@@ -22,7 +22,7 @@ func (AddEvent) Kind() string { return "AddEvent" }
 
 func (c AddEvent) apply(n *nextState) error {
 	isKnown := slices.Contains([]EventKind{EventProblem, EventResolved, EventVolume, EventRepair}, c.EventKind) ||
-		(c.isPowerOn() && n.Level >= levelPatience)
+		(c.isPowerOn() && n.powersOnHosts())
 	if !isKnown || c.Reason == "" {
 		return fmt.Errorf("add event %q: %w", c.EventKind, ErrRefused)
 	}

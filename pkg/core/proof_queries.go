@@ -61,7 +61,7 @@ func (s *State) isHarmless(svc Service, proofs []Proof) bool {
 		return true
 	}
 	return s.HasStoppedWriting(svc.Name) && slices.ContainsFunc(proofs, func(p Proof) bool {
-		counts := p.Kind == ProofStorage || (p.Kind == ProofBMCOff && s.Level < levelContainedProof)
+		counts := p.Kind == ProofStorage || (p.Kind == ProofBMCOff && s.endsContainedByBMC())
 		return counts && p.covers(g.BootID, svc.Name, g.Epoch)
 	})
 }

@@ -131,7 +131,6 @@ func TestRebootOfALostHolderProvesItsClientsGone(t *testing.T) {
 		return x.proposed(func(d *decider) { d.proveLostClientsOff(x.one()) })
 	}, variants[string]{
 		"the same machine":            expect("AddProof"),
-		"below level 8":               expect("", atLevel(levelLostClients-1)),
 		"proven already":              expect("", commit(offProofB)),
 		"another node has joined":     expect("AddProof", event(Event{Kind: EventMember, Node: "c"})),
 		"a new machine":               expect("", joined),

@@ -129,7 +129,7 @@ func (v View) lastHeartbeat(name NodeName) (time.Duration, bool) {
 	if seen.LastHeard > 0 {
 		return seen.LastHeard, true
 	}
-	return seen.Silent, seen.Live == LiveOnline // the view of an older version has no LastHeard
+	return seen.Silent, seen.Live == LiveOnline
 }
 
 // heardAfterProof reports whether the node's present boot was heard after it was proven off. Then its BMC was

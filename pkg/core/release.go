@@ -13,8 +13,7 @@ type Release struct {
 	Cause     Cause // cause of the next grant
 	Reason    string
 	AvoidNode bool // avoid this node for one restart window
-	// To is the node that should get the service next. The event shows it. It is empty below level
-	// 8, and if no node was chosen.
+	// To is the node that should get the service next. The event shows it.
 	To    NodeName    `json:",omitempty"`
 	Facts *EventFacts `json:",omitempty"` // see ForLevel
 }

@@ -80,7 +80,7 @@ func (s *State) MayAwaitRepair(name ServiceName) bool {
 	if spec == nil || !spec.IsFrontEnd() {
 		return false
 	}
-	return s.Level >= levelHostSettings && !s.managed()
+	return !s.managed()
 }
 
 // addStartTimeout returns the service with one more start that has timed out on the node.
@@ -138,7 +138,7 @@ func (d *decider) superviseRepair(svc Service) bool {
 		return false
 	}
 	return d.propose(Release{
-		Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true, To: d.nextHolder(found),
+		Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true, To: found[0],
 		Reason: fmt.Sprintf("the start on %s failed", g.Node),
 		Facts:  &EventFacts{What: WhatReleasedForFailure},
 	})

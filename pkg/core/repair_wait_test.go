@@ -1,7 +1,6 @@
 package core
 
 import (
-	"errors"
 	"testing"
 	"time"
 )
@@ -92,13 +91,5 @@ func TestResponseEndsTheWait(t *testing.T) {
 	svc := apply(t, s, Started{Service: "one", Epoch: 1, BootID: "b1", Run: 1}).Services["one"]
 	if svc.Grant.Phase != PhaseRunning || svc.Grant.Wait != (RepairWait{}) || len(svc.StartTimeouts) > 0 {
 		t.Errorf("after the repair: %+v, %+v", svc, svc.Grant)
-	}
-}
-
-func TestWaitNeedsItsLevel(t *testing.T) {
-	s := testState(t)
-	s.Level = levelHostSettings - 1
-	if err := CheckMemberLevels(s, failedWith(RepairWait{Work: shellWork}), func() View { return online(s, "a") }); !errors.Is(err, ErrLevel) {
-		t.Errorf("got %v", err)
 	}
 }

@@ -13,11 +13,11 @@ type AddRequest struct {
 	By          string
 	For         time.Duration
 	Token       string // random value of the client, to find its request again
-	// Operation is the token of the operation that the request is a part of. It is empty below level 14.
+	// Operation is the token of the operation that the request is a part of.
 	Operation string `json:",omitempty"`
-	// Epoch refuses the request if the service has had another grant since. It is 0 below level 15.
+	// Epoch refuses the request if the service has had another grant since.
 	Epoch Epoch `json:",omitempty"`
-	// Basis refuses the request of a plan if the plan has advanced since. It is empty below level 20.
+	// Basis refuses the request of a plan if the plan has advanced since.
 	Basis RowVersion `json:",omitzero"`
 }
 
@@ -35,8 +35,7 @@ func (s *State) IsCurrent(r RowVersion) bool { return s.Tables[r.Table][r.Key].V
 func (AddRequest) Kind() string { return "AddRequest" }
 
 func (c AddRequest) apply(n *nextState) error {
-	if LevelOf(c) > n.Level {
-		// a leader of an older version commits a kind that it does not know, and its version refuses it
+	if !n.acceptsRequest(c) {
 		return ErrLevel
 	}
 	if !n.IsCurrent(c.Basis) {
@@ -251,7 +250,7 @@ func (n *nextState) beginFence(r Request) error {
 	case node.BootID == "":
 		return fmt.Errorf("node %q was never online, so there is nothing to fence: %w", r.Node, ErrRefused)
 	case n.provenOff(node.BootID): // perhaps confirmed by an operator
-	case n.Level >= levelNoBMC && r.byManager() && n.acceptsClientScope():
+	case n.acceptsFenceWithoutBMC() && r.byManager() && n.acceptsClientScope():
 		// cutting off its storage clients may be enough
 	case !n.Spec.hasBMC(r.Node):
 		return fmt.Errorf("node %q has no BMC in the cluster document; power it off and run `keepone fence confirm %s`: %w",

@@ -163,14 +163,6 @@ func TestRequestThatNeedsNoLeaderIsDoneAtOnce(t *testing.T) {
 	}
 }
 
-func TestStartGetsTimeForARollback(t *testing.T) {
-	checkValues(t, func(x *situation) time.Duration { return x.s.rollbackTime("one") }, variants[time.Duration]{
-		"no rollback":      expect[time.Duration](0),
-		"a rollback":       expect(rollbackTimeout, commit(rollback, vacate, grantToC)),
-		"before its grant": expect(rollbackTimeout, commit(rollback, vacate)),
-	}, atLevel(levelHosts))
-}
-
 func TestManagerIsResumedAfterMaintenance(t *testing.T) {
 	x := newSituation(t, underPacemaker, commit(maintain, AddRequest{RequestKind: RequestMaintenanceOff}, EndMaintenance{ManagerResumed: true}))
 	if x.s.Maintenance.ManagerSuspended {

@@ -5,10 +5,6 @@ import (
 	"time"
 )
 
-// rollbackTimeout is added to the start timeout of a service below level 14, where the holder does not
-// report the progress of a rollback.
-const rollbackTimeout = 15 * time.Minute
-
 // Rollback is the newest rollback of a service's volume, as its holders reported it.
 type Rollback struct {
 	At      Time // of the last report
@@ -41,8 +37,8 @@ type NoteRollback struct {
 func (NoteRollback) Kind() string { return "NoteRollback" }
 
 func (c NoteRollback) apply(n *nextState) error {
-	if n.Level < levelRollbackRecords {
-		return ErrLevel // a member of an older version does not know the command
+	if !n.recordsRollbacks() {
+		return ErrLevel
 	}
 	svc, err := n.serviceHeldBy(c.Service, c.Epoch, c.BootID)
 	if err != nil {
@@ -61,7 +57,7 @@ func (c NoteRollback) apply(n *nextState) error {
 func (n *nextState) beginRollback(r Request) error {
 	svc, err := n.service(r.Service)
 	// checkOperations lets only the rollback of an upgrade get here during a failover.
-	replacesFailover := n.Level >= levelUpgradeRollback && n.hasFailedOver(svc)
+	replacesFailover := n.rollsBackInterruptedUpgrades() && n.hasFailedOver(svc)
 	switch {
 	case err != nil:
 		return err
@@ -96,19 +92,8 @@ func (s *State) RollsBack(service ServiceName) bool {
 // progress of the rollback.
 func (s *State) rollbackTime(service ServiceName) time.Duration {
 	svc := s.Services[service]
-	switch g := svc.Grant; {
-	case g != nil && svc.Rollback.At > g.Since:
+	if g := svc.Grant; g != nil && svc.Rollback.At > g.Since {
 		return svc.Rollback.At.Sub(g.Since)
-	case s.RollsBack(service):
-		return s.unreportedRollback()
-	}
-	return 0
-}
-
-// unreportedRollback returns the time for a rollback whose progress the holder can't report.
-func (s *State) unreportedRollback() time.Duration {
-	if s.Level < levelRollbackRecords {
-		return rollbackTimeout
 	}
 	return 0
 }
@@ -149,7 +134,7 @@ func (d *decider) answerRollback(r Request) (RequestState, string) {
 		return RequestFailed, "superseded"
 	case d.isServing(g) && g.Epoch > svc.Move.Epoch:
 		return RequestDone, fmt.Sprintf("%s responds on %s", r.Service, g.Node)
-	case d.waitTime(r) > spec.StopLimit+releaseMargin+spec.StartLimit+d.s.unreportedRollback()+moveMargin:
+	case d.waitTime(r) > spec.StopLimit+releaseMargin+spec.StartLimit+moveMargin:
 		return RequestFailed, "not finished in time; see `keepone status`" + d.lastFailure(svc)
 	case g == nil && svc.Blocked != "":
 		return RequestOpen, "waits: " + svc.Blocked

@@ -92,7 +92,7 @@ func TestRollbackHasTimeWhileItMakesProgress(t *testing.T) {
 		}
 	}
 	s := testState(t)
-	s.Level = levelRollbackRecords - 1
+	s.Level = levelOperations - 1
 	if _, err := Apply(s, Entry{Command: NoteRollback{Service: "one", Epoch: 1, BootID: "a1"}}); !errors.Is(err, ErrLevel) {
 		t.Errorf("below its level: %v", err)
 	}

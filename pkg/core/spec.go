@@ -225,10 +225,6 @@ const (
 	MapperAuto    = "auto" // each node uses its kernel's client if that works there, and otherwise the library
 )
 
-func (s *Spec) usesAutoMapper() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.Mapper == MapperAuto })
-}
-
 // HasSnapshots is false for a plain volume on a LUN.
 func (v VolumeSpec) HasSnapshots() bool { return v.LUN == "" || v.Thin }
 
@@ -248,10 +244,6 @@ func (v VolumeSpec) WWN() string {
 }
 
 func (v VolumeSpec) hasSCSIName() bool { return strings.HasPrefix(v.LUN, SCSIPrefix) }
-
-func (s *Spec) usesSCSINames() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.hasSCSIName() })
-}
 
 // UsesCeph reports whether keepone queries Ceph. It returns false if there are services, and all of them are on LUNs.
 func (s *Spec) UsesCeph() bool {

@@ -128,12 +128,11 @@ func acceptsClientScope(x *situation) { x.s.Spec.ClientScope = true }
 
 func TestNeedsHuman(t *testing.T) {
 	checkTexts(t, func(x *situation) string { return x.s.NeedsHuman("c") }, variants[string]{
-		"no BMC":                        expect("until an operator confirms", underPacemaker, lacksBMC("c")),
-		"a BMC":                         expect("", underPacemaker),
-		"no Pacemaker":                  expect("", lacksBMC("c")),
-		"not in the document":           expect("", underPacemaker, editSpec(func(s *Spec) { s.Nodes = s.Nodes[:2] })),
-		"storage is enough":             expect("", underPacemaker, lacksBMC("c"), acceptsClientScope),
-		"older members still need more": expect("until an operator confirms", underPacemaker, lacksBMC("c"), acceptsClientScope, atLevel(levelNoBMC-1)),
+		"no BMC":              expect("until an operator confirms", underPacemaker, lacksBMC("c")),
+		"a BMC":               expect("", underPacemaker),
+		"no Pacemaker":        expect("", lacksBMC("c")),
+		"not in the document": expect("", underPacemaker, editSpec(func(s *Spec) { s.Nodes = s.Nodes[:2] })),
+		"storage is enough":   expect("", underPacemaker, lacksBMC("c"), acceptsClientScope),
 	})
 }
 

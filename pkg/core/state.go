@@ -9,7 +9,7 @@ type State struct {
 	// level that every member knows, see LevelOf; 0: created before there were levels, and not
 	// finalised since
 	Level int `json:",omitempty"`
-	// FoundedAtLevel is the level with which the cluster was created, or 0 if that was below levelSafeDefaults.
+	// FoundedAtLevel is the level with which the cluster was created, or 0 if that was below LevelSafeDefaults.
 	FoundedAtLevel int  `json:",omitempty"`
 	Now            Time // the highest Entry.At so far
 	Spec           Spec
@@ -22,7 +22,7 @@ type State struct {
 	Maintenance    Maintenance
 	Tokens         map[string]Token
 	History        []Event // limited, oldest first
-	// only below level 15, see before_tables.go
+	// only below level 15, see replay_tables.go
 	Deliveries map[string]Delivery `json:",omitempty"`
 	WebTokens  map[string]WebToken `json:",omitempty"`
 	// of the nodes and the standalone hosts
@@ -97,7 +97,7 @@ type Service struct {
 	// nodes on which it failed, avoided until this time
 	AvoidUntil map[NodeName]Time
 	Move       *Move      // requested move, until it is done
-	Backup     LastBackup `json:",omitzero"` // only below level 15, see before_tables.go
+	Backup     LastBackup `json:",omitzero"` // only below level 15, see replay_tables.go
 	Rollback   Rollback   `json:",omitzero"` // newest one of its volume
 	TurnedBack TurnedBack `json:",omitzero"`
 	// StartTimeouts has the node of each start that has timed out since the service last responded, oldest first.

@@ -58,7 +58,7 @@ var (
 )
 
 func (s *State) tableLimits() tableLimits {
-	if s.Level >= levelPatience {
+	if s.hasLargeTables() {
 		return largeTableLimits
 	}
 	return firstTableLimits
@@ -71,9 +71,6 @@ func (s *State) MaxRowSize() int { return s.tableLimits().value }
 func isName(text string) bool {
 	return text != "" && len(text) <= maxName && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
-
-// HasTables reports whether every member knows SetRow.
-func (s *State) HasTables() bool { return s.Level >= levelTables }
 
 // Rows returns the rows of a table by their keys. The caller must not change them.
 func (s *State) Rows(table TableName) map[string]Row {
@@ -132,8 +129,8 @@ type SetRow struct {
 func (SetRow) Kind() string { return "SetRow" }
 
 func (c SetRow) apply(n *nextState) error {
-	if !n.HasTables() {
-		return ErrLevel // a member of an older version does not know the command
+	if !n.hasTables() {
+		return ErrLevel
 	}
 	if err := c.checkLengths(n.MaxRowSize()); err != nil {
 		return err
@@ -254,7 +251,7 @@ func (n *nextState) changeTable(table TableName) map[string]Row {
 // matchTablesToDocument removes the rows of anything that was removed from the cluster document, and creates the rows
 // that the document lists. A new cursor starts at the end of the history.
 func (n *nextState) matchTablesToDocument() {
-	if !n.HasTables() {
+	if !n.hasTables() {
 		n.matchDeliveriesToDocument()
 		return
 	}

@@ -41,7 +41,7 @@ func TestSetRow(t *testing.T) {
 
 	s.Level = levelOperations
 	mustRefuse(t, s, create, ErrLevel, "finalize")
-	if err := CheckMemberLevels(s, &create, nil); !errors.Is(err, ErrLevel) {
+	if err := CheckMemberLevels(s, &create, nil); !errors.Is(err, ErrTooOld) {
 		t.Errorf("the leader commits it below its level: %v", err)
 	}
 }

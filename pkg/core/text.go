@@ -17,7 +17,7 @@ func Truncate(text string, most int) string {
 
 // TruncateTexts returns the command with each text for operators cut to MaxText. Names, keys and
 // addresses are not changed. It is used before a command is proposed. Apply does not cut texts,
-// because older versions do not.
+// because old logs were applied without that.
 func TruncateTexts(c Command) Command {
 	cut := func(texts ...*string) {
 		for _, text := range texts {

@@ -45,11 +45,11 @@ func errNotCompared(service ServiceName) error {
 
 // comparesAfterRevert reports whether the database of a service is compared with the running VMs after a revert.
 func (s *State) comparesAfterRevert(spec ServiceSpec) bool {
-	if s.Level >= levelSafeDefaults {
+	if s.Level >= LevelSafeDefaults {
 		return spec.mayBeFrontEnd() // I3: a restore can bring OpenNebula into a service that has never run it
 	}
 	hasPassword := func(p ProbeSpec) bool { return p.LogsIn() && p.User != "" && p.Password != "" }
-	return s.Level >= levelRollbackRecords && slices.ContainsFunc(spec.Probes, hasPassword)
+	return s.recordsRollbacks() && slices.ContainsFunc(spec.Probes, hasPassword)
 }
 
 // turnBack marks a front-end's volume as reverted. Other services manage nothing outside their volume.
@@ -75,8 +75,8 @@ type TurnBack struct {
 func (TurnBack) Kind() string { return "TurnBack" }
 
 func (c TurnBack) apply(n *nextState) error {
-	if n.Level < levelRollbackRecords {
-		return ErrLevel // a member of an older version does not know the command
+	if !n.recordsRollbacks() {
+		return ErrLevel
 	}
 	if _, err := n.service(c.Service); err != nil {
 		return err
@@ -96,7 +96,7 @@ type Compared struct {
 func (Compared) Kind() string { return "Compared" }
 
 func (c Compared) apply(n *nextState) error {
-	if n.Level < levelRollbackRecords {
+	if !n.recordsRollbacks() {
 		return ErrLevel
 	}
 	svc, err := n.grantedService(c.Service, c.Epoch)

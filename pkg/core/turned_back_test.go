@@ -66,7 +66,7 @@ func TestTurnBack(t *testing.T) {
 		t.Errorf("an unknown service: %v", err)
 	}
 	s = frontEndState(t)
-	s.Level = levelRollbackRecords - 1
+	s.Level = levelOperations - 1
 	if _, err := Apply(s, Entry{Command: TurnBack{Service: "one", Cause: TurnClaim}}); !errors.Is(err, ErrLevel) {
 		t.Errorf("below its level: %v", err)
 	}

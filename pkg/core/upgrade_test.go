@@ -11,7 +11,7 @@ func TestCommandsBeforeTablesEndAtLevel15(t *testing.T) {
 		NoteBackup{Service: "one"}, NoteDelivery{Target: "mail"}, AddWebToken{Name: "n", Hash: "h", Role: "view", For: 1}, RevokeWebToken{Name: "n"},
 	} {
 		checkTexts(t, func(x *situation) string { return x.refusal(c) }, variants[string]{
-			c.Kind() + " too early": expect(ErrLevel.Error(), atLevel(levelInvitations)),
+			c.Kind() + " too early": expect(ErrLevel.Error(), atLevel(levelBackups-1)),
 			c.Kind() + " too late":  expect("an upgrade was finalised: stale"),
 		})
 	}

@@ -31,7 +31,7 @@ func (u Uplink) Same(o Uplink) bool {
 	return u.Problem == o.Problem && u.Gateway == o.Gateway && (u.Unreached == 0) == (o.Unreached == 0)
 }
 
-// UplinkOf returns the connection that the node reports. An older version reports none.
+// UplinkOf returns the connection that the node reports.
 func (v View) UplinkOf(node NodeName, service ServiceName) Uplink {
 	if r := v.Nodes[node].Report; r != nil {
 		return r.Uplinks[service]
@@ -122,7 +122,7 @@ func (d *decider) leaveLostNetwork(svc Service) (moves bool) {
 		return false
 	}
 	return d.propose(Release{
-		Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, To: d.nextHolder(found),
+		Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, To: found[0],
 		Reason: d.networkReason(svc, g.Node, found[0]),
 		Facts:  &EventFacts{What: WhatReleasedForNetwork},
 	})

@@ -149,11 +149,9 @@ type Report struct {
 	// version of its guard, which an upgrade restarts separately; empty: not known yet
 	GuardVersion   string `json:",omitempty"`
 	DocumentDigest string // digest of the cluster document that it uses
-	// Uptime is how long the node has been up and in contact with another node. 0: an older version
-	// does not report it.
+	// Uptime is how long the node has been up and in contact with another node.
 	Uptime time.Duration `json:",omitempty"`
-	// HeartbeatsFrom are the members whose heartbeats reach this node, with itself. Empty: an older
-	// version does not report it.
+	// HeartbeatsFrom are the members whose heartbeats reach this node, with itself.
 	HeartbeatsFrom []NodeName `json:",omitempty"`
 	// BMCs contains the last problem that this node found with the BMC of each other node. An empty string
 	// means no problem, and a missing entry that the BMC was not checked yet.
@@ -165,15 +163,14 @@ type Report struct {
 	SeenOn map[NodeName]Time `json:",omitempty"`
 	// SeenOff is SeenOn for a BMC that reported off. Operators see it, and it proves nothing.
 	SeenOff map[NodeName]Time `json:",omitempty"`
-	// Level is the highest level that its version knows, see LevelOf. 0: an older version without
-	// levels.
+	// Level is the highest level that its version knows, see LevelOf.
 	Level int `json:",omitempty"`
 	// Caches has the state of each cache that a volume here should have.
 	Caches map[ServiceName]Cache `json:",omitempty"`
 	// Uplinks has the node's connection to the network of each service that it may run.
 	Uplinks map[ServiceName]Uplink `json:",omitempty"`
-	// ManagerUptime is the time since Pacemaker started in this boot. 0: it has not started, it does not manage the
-	// cluster, or an older version does not report it.
+	// ManagerUptime is the time since Pacemaker started in this boot. 0: it has not started, or it does not
+	// manage the cluster.
 	ManagerUptime time.Duration `json:",omitempty"`
 }
 
@@ -213,8 +210,8 @@ type Ready struct {
 	Snapshots int `json:",omitempty"`
 }
 
-// MayCutOff reports whether the node could get a storage proof for the service. An older version
-// reports only OK, which needs the same permission in Ceph.
+// MayCutOff reports whether the node could get a storage proof for the service. OK needs the same
+// permission in Ceph.
 func (r Ready) MayCutOff() bool { return r.CanCutOff || r.OK }
 
 // holds reports whether the report has any trace of the service on the node.

@@ -114,7 +114,4 @@ func TestWatchdogPolicyNeedsWatchdogs(t *testing.T) {
 	if _, err := Apply(State{}, Entry{Command: Init{Cluster: "x", Spec: spec}}); !errors.Is(err, ErrRefused) {
 		t.Errorf("a cluster is founded on watchdogs: %v", err)
 	}
-	if LevelOf(strict) == LevelOf(Configure{Spec: testSpec("a", "one")}) {
-		t.Error("an older member would take it otherwise")
-	}
 }

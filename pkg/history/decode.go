@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// This file reads the events that have no facts, because a cluster below core.LevelPatience has stored them. It gains no
-// new forms. A writer must keep the wording of a form for as long as it can run in such a cluster.
+// This file reads the events that have no facts, because a cluster below level 20 has stored them. It never
+// changes, and writers are free to reword their events.
 
 // form is one shape of a stored reason. Its pattern consists of literal text and fields in braces, and must
 // match the whole reason. A field extends to the first occurrence of the literal text that follows it, and the last

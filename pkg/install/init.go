@@ -111,9 +111,6 @@ func createCluster(ctx context.Context, c *console.Console, node config.NodeFile
 		sealed, err = config.SealPasswords(text, id.Seal)
 	}
 	if err == nil {
-		sealed, err = config.SealAddresses(sealed, id.Seal)
-	}
-	if err == nil {
 		if err = config.CheckSealed(sealed, id.Unseal); err != nil {
 			err = fmt.Errorf("%w: %w", console.ErrRefused, err)
 		}

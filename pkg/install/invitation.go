@@ -98,7 +98,7 @@ func PrintInvitation(ctx context.Context, c *console.Console, ask api.Token, qui
 	}
 	lasts := phrase.DurationSetting(ask.For)
 	next := fmt.Sprintf("The token works once, within %s. On %s run this command, with the address of a member. It asks for the token:\n"+
-		"  keepone join --name %[2]s%s --server ADDRESS\n", lasts, ask.Node, linkFlags(made.Token))
+		"  keepone join --name %[2]s --server ADDRESS\n", lasts, ask.Node)
 	if made.Invitation == "" {
 		c.Printf("%s\n", made.Token)
 	} else {
@@ -109,13 +109,4 @@ func PrintInvitation(ctx context.Context, c *console.Console, ask api.Token, qui
 		fmt.Fprint(c.Err, next)
 	}
 	return nil
-}
-
-// linkFlags returns the options with which a new node names its links, if the cluster does not send
-// them.
-func linkFlags(token string) string {
-	if t, err := pki.ParseToken(token); err == nil && t.Proven() {
-		return ""
-	}
-	return " --link ADDRESS-OF-THIS-NODE"
 }

@@ -43,9 +43,6 @@ func Join(ctx context.Context, c *console.Console, o JoinOptions) error {
 	if err != nil {
 		return console.WrongUsage(err)
 	}
-	if len(node.Links) == 0 && !token.Proven() {
-		return console.WrongUsage(errors.New("give --link: the cluster runs an older version, which does not send a node its links"))
-	}
 	if err := prepareDocumented(ctx, c, o.Answers, &node, created, members, token); err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ import (
 func prepareDocumented(ctx context.Context, c *console.Console, answersFile string, node *config.NodeFile, created bool, members []netip.AddrPort, token pki.Token) error {
 	const limit = 10 * time.Second
 	answers, err := dialogue.New(c, answersFile, machine.Keys)
-	if err != nil || !token.Proven() {
+	if err != nil {
 		return err
 	}
 	asking, cancel := context.WithTimeout(ctx, limit)
@@ -59,7 +59,11 @@ func joinWithToken(ctx context.Context, c *console.Console, node config.NodeFile
 		return err
 	}
 	written := false
-	write := func() error { // before the token is used, so that a full disk does not waste it
+	// The node file is written before the token is used, so that a full disk does not waste it.
+	newcomer.Links = func(document []netip.Addr) error {
+		if err := resolveLinks(&node, document, local); err != nil {
+			return err
+		}
 		newcomer.Request.Links = node.Links
 		if err := checkPortIsFree(ctx, node); err != nil {
 			return err
@@ -71,19 +75,7 @@ func joinWithToken(ctx context.Context, c *console.Console, node config.NodeFile
 		written = err == nil
 		return err
 	}
-	newcomer.Links = func(document []netip.Addr) error {
-		if err := resolveLinks(&node, document, local); err != nil {
-			return err
-		}
-		return write()
-	}
-	if !token.Proven() { // an older cluster does not send the links
-		err = write()
-	}
-	var answer pki.JoinAnswer
-	if err == nil {
-		answer, err = rpc.Join(ctx, newcomer, members, nil)
-	}
+	answer, err := rpc.Join(ctx, newcomer, members, nil)
 	if err != nil {
 		if written { // else a wrong name or link would prevent the next try
 			err = errors.Join(err, os.Remove(c.NodeFile))

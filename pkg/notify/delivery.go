@@ -101,8 +101,6 @@ func (a attempt) command(s *core.State, now core.Time, wall time.Time) (core.Com
 		return nil, fmt.Errorf("the cluster document has no target %q: %w", a.target, errOutdated)
 	case a.failure == "" && a.event < d.Event:
 		return nil, fmt.Errorf("target %q has received event %d already: %w", a.target, d.Event, errOutdated)
-	case !s.HasTables(): // older members know only this command
-		return core.NoteDelivery{Target: a.target, Event: a.event, Skipped: a.skipped, Failure: a.failure}, nil
 	}
 	d = d.after(a, now, wall)
 	put, err := deliveryTable.Put(s, a.target, d)

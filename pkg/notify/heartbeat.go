@@ -2,7 +2,6 @@ package notify
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/api"
@@ -48,7 +47,7 @@ func (n *Notifier) heartbeat(ctx context.Context, state core.State) bool {
 	if d.Failure == note.failure && (err != nil || !d.Sent.IsZero()) {
 		return err == nil
 	}
-	if err := n.record(ctx, note); err != nil && !errors.Is(err, core.ErrLevel) {
+	if err := n.record(ctx, note); err != nil {
 		n.Log.Warn("result of heartbeat_url was not recorded", "err", err)
 	}
 	return err == nil

@@ -70,9 +70,6 @@ func compose(s core.State, notes []note, d Delivery) (Message, core.Time) {
 	if m.Ends {
 		return m, min(sendTime(notes), endTime(notes))
 	}
-	if m.Severity == core.SeverityInfo && !s.HasTables() { // older members count all messages together
-		return m, max(sendTime(notes), d.NextMessage(core.SeverityWarning))
-	}
 	return m, max(sendTime(notes), d.NextMessage(m.Severity))
 }
 

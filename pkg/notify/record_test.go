@@ -37,12 +37,12 @@ func TestDeliveriesSurviveUpgrade(t *testing.T) {
 	}
 }
 
-// TestFinalizeWhileSending: the target gets each event once, although the Finalize overtakes the record
-// of a message, and another node leads afterwards.
-func TestFinalizeWhileSending(t *testing.T) {
+// TestEachEventOnceAfterAnUpgrade: the target gets only the events that 092d305 has not sent, also under a second leader.
+func TestEachEventOnceAfterAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := requeststest.NewUpgrading(t)
-		cluster.Has.Spec.Notify, cluster.Has.Spec.HeartbeatURL, cluster.Overtake = cluster.Has.Spec.Notify[:1], "", true
+		cluster.Has.Spec.Notify, cluster.Has.Spec.HeartbeatURL = cluster.Has.Spec.Notify[:1], ""
+		cluster.Finalize(t)
 		got := ""
 		for range 2 {
 			cluster.At = cluster.At.Add(time.Hour)
@@ -53,13 +53,13 @@ func TestFinalizeWhileSending(t *testing.T) {
 			}).Run(ctx)
 			cancel()
 		}
-		if strings.Contains(got, "first event") || strings.Count(got, "second event") != 1 || !cluster.Has.HasTables() {
+		if strings.Contains(got, "first event") || strings.Count(got, "second event") != 1 {
 			t.Errorf("level %d: %s", cluster.Has.Level, got)
 		}
 	})
 }
 
-// TestSameAtEachLevel: the rules here give the same deliveries as core's below level 15.
+// TestSameAtEachLevel: the rules here give the same deliveries as the replay of a log below level 15.
 func TestSameAtEachLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, now := requeststest.NewUpgrading(t), requeststest.NewUpgrading(t)
@@ -78,11 +78,12 @@ func TestSameAtEachLevel(t *testing.T) {
 			{target: "gone", event: 5},
 		} {
 			time.Sleep(time.Minute)
-			for _, c := range []*requeststest.Upgrading{old, now} {
-				c.At = core.Time(time.Now().UnixNano()) // also its wall clock
-				if err := New(Config{Cluster: leading{c}}).record(t.Context(), a); (err != nil) != (i >= 7) || err != nil && !errors.Is(err, errOutdated) {
-					t.Errorf("%+v at level %d: %v", a, c.Has.Level, err)
-				}
+			old.At = core.Time(time.Now().UnixNano()) // also its wall clock
+			now.At = old.At
+			_, _ = old.Propose(t.Context(), core.NoteDelivery{Target: a.target, Event: a.event, Skipped: a.skipped, Failure: a.failure})
+			err := New(Config{Cluster: leading{now}}).record(t.Context(), a)
+			if isOutdated := i >= 7; errors.Is(err, errOutdated) != isOutdated || (err != nil && !isOutdated) {
+				t.Errorf("%+v: %v", a, err)
 			}
 			if want, got := Deliveries(&old.Has), Deliveries(&now.Has); !maps.Equal(got, want) || old.Has.Tables != nil {
 				t.Errorf("after %+v:\nwant %+v\ngot  %+v", a, want, got)

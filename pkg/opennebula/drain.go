@@ -31,7 +31,7 @@ type VMLeft struct {
 	Name   string
 	State  string
 	Reason string // why it is stuck. Empty: it is being migrated, or waits for its turn
-	// Service is its front-end. It is empty in the response of a node below level 16.
+	// Service is its front-end.
 	Service core.ServiceName `json:",omitempty"`
 }
 

@@ -120,9 +120,7 @@ func (f Forecast) printOutcome(p *terminal.Printer, loss report.WhatIf) []Wait {
 	text := forecastSentence(node, f.Starts, waits)
 	until := f.frontEndObstacle(loss)
 	switch fence := f.StorageFence; {
-	case loss.BMC == "" || loss.NoAction != "":
-	case fence == nil: // the holder has an older version
-		until = fmt.Sprintf("you confirm that %s is off", node)
+	case loss.BMC == "" || loss.NoAction != "" || fence == nil:
 	case fence.Obstacle != "":
 		obstacle := FenceObstacle{Kind: fence.Obstacle, Detail: fence.Detail}
 		p.Problem(fmt.Sprintf("The VMs of %s would stay down and wait for an operator. keepone can't cut %[1]s off from Ceph, because %s", node, obstacle.Text()),

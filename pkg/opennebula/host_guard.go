@@ -26,6 +26,4 @@ const (
 type HostGuard struct {
 	Name core.NodeName
 	Conf string // the guard's configuration file, which contains the host's key
-	// KeyIsValid means that the guard was removed, and that its key can't be revoked before level 16.
-	KeyIsValid bool `json:",omitempty"`
 }

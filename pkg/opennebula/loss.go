@@ -29,9 +29,9 @@ type Setup struct {
 	Since       core.Time // of the first setup. Earlier losses are left to `keepone opennebula reconcile`
 	Pools       []string  `json:",omitempty"` // of its datastores on Ceph
 	MonitorPort int       `json:",omitempty"`
-	// StorageFence is set by a setup from core.LevelStorageFence on.
+	// StorageFence is false if the last setup ran below level 17.
 	StorageFence bool `json:",omitempty"`
-	// CrashesSince is the time of the first setup from core.LevelPatience on. keepone handles the crashes of VMs after it.
+	// CrashesSince is the time of the first setup from level 20 on. keepone handles the crashes of VMs after it.
 	CrashesSince time.Time `json:",omitzero"`
 }
 
@@ -335,7 +335,7 @@ func sentence(machine core.NodeName, parts []part) string {
 	return strings.Join(texts, ", ")
 }
 
-// Reason returns the text of an event. Older versions take a second sentence to mean that VMs are still down.
+// Reason returns the text of an event.
 func (l Loss) Reason(machine core.NodeName) string {
 	facts := l.Facts(machine)
 	text := facts.Summary

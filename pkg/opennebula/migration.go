@@ -9,7 +9,7 @@ const MethodDomains = "opennebula-domains"
 // Domains lists the VMs that have a process on a node.
 type Domains struct {
 	VMs     []int    // IDs of those that OpenNebula has created, sorted
-	Foreign []string // names of all others. A node below level 16 reports none
+	Foreign []string // names of all others
 }
 
 // MethodPredictMigration predicts which VMs could leave a node now: core.NodeName → Migration. It changes nothing, and

@@ -102,7 +102,7 @@ func (s Stopped) Starting() []int {
 func SortedSet(vms []int) []int { return slices.Compact(slices.Sorted(slices.Values(vms))) }
 
 // MethodStopVMs makes one round of a shutdown of VMs: StopVMs → Stopping. It adds the VMs to StoppedVMs, sends the
-// requests that are due, and does not wait for the guests. It needs core.LevelStoppedVMs.
+// requests that are due, and does not wait for the guests.
 const MethodStopVMs = "opennebula-stop-guests"
 
 // StopVMs is the request for one round.

@@ -2,7 +2,7 @@ package opennebula
 
 import "github.com/keepone-ha/keepone/pkg/core"
 
-// MethodSwitchVMs powers the VMs of a front-end off or on, for a shutdown of the whole cluster: SwitchVMs → the IDs of
+// MethodSwitchVMs powers the VMs of a front-end off or on, for a roll: SwitchVMs → the IDs of
 // the VMs that are not yet in the wanted state. It sends the commands that are due, and does not wait for them.
 const MethodSwitchVMs = "opennebula-switch-guests"
 
@@ -28,14 +28,8 @@ func (r RowVersion) IsOutdated(s *core.State) bool {
 	return s.Rows(r.Table)[r.Key].Version > r.Version
 }
 
-// The actions of SwitchVMs. All but the lists are those of OpenNebula.
+// The actions of SwitchVMs, which are those of OpenNebula.
 const (
-	// ListLocked changes nothing, and returns those of the VMs whose lock refuses the other actions. A holder of an older
-	// version returns none.
-	ListLocked = "list-locked"
-
-	ListRunning = "list" // changes nothing, and returns the active VMs, except those that are unconfirmed after a rollback
-	ShutDown    = "poweroff"
-	CutOff      = "poweroff-hard"
-	Start       = "resume"
+	ShutDown = "poweroff"
+	Start    = "resume"
 )

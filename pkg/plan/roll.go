@@ -79,8 +79,8 @@ type Evacuation struct {
 
 // Roll processes the nodes one after the other.
 //
-// A node below level 16 drops the fields that it does not know when it writes the row. So UnmovableStop needs level 16,
-// and the loss of any other such field is harmless.
+// A node of the previous release drops the fields that it does not know when it writes the row. A new field therefore
+// needs the new level, unless its loss is harmless.
 type Roll struct {
 	StartRoll
 	Evacuation

@@ -3,7 +3,6 @@ package power
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -20,9 +19,6 @@ import (
 
 // powerOff begins a shutdown or its drill.
 func (s *Controller) powerOff(ctx context.Context, c requests.Caller, ask plan.PowerOff, _ func(any) error) (struct{}, error) {
-	if err := s.CheckLevel(core.SetRow{}); err != nil {
-		return struct{}{}, err
-	}
 	return struct{}{}, s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		if err := checkPowerOff(state, ask); err != nil {
 			return nil, err
@@ -39,9 +35,6 @@ func (s *Controller) powerOff(ctx context.Context, c requests.Caller, ask plan.P
 }
 
 func checkPowerOff(state *core.State, ask plan.PowerOff) error {
-	if state.Spec.Manager == core.ManagerPacemaker && state.Level < core.LevelPatience {
-		return errors.New("older versions can't stop a cluster that Pacemaker manages: upgrade all nodes, and run `keepone upgrade finalize`")
-	}
 	if o := plan.CurrentPower(state).Order; o != nil {
 		return fmt.Errorf("the previous shutdown has not finished: %s", o.Doing())
 	}

@@ -31,12 +31,8 @@ func TestPowerOff(t *testing.T) {
 		"a drill in maintenance":      {true, maintenance, "", "can't run a drill now: maintenance mode is on"},
 		"a drill without a front-end": {true, func(l *leader) { l.Grant("", "") }, "", "can't run a drill now: one is not running on any node"},
 		"under Pacemaker":             {false, func(l *leader) { l.Has.Spec.Manager = core.ManagerPacemaker }, "the cluster stops in order…", ""},
-		"and before the finalization": {false, func(l *leader) {
-			l.Has.Spec.Manager = core.ManagerPacemaker
-			l.Has.Level = core.LevelPatience - 1
-		}, "", "older versions can't stop a cluster that Pacemaker manages…"},
-		"during a roll":  {false, func(l *leader) { l.rolls("c") }, "", "a roll of…"},
-		"during a start": {false, func(l *leader) { l.row.Order = &plan.Shutdown{Step: plan.StepCeph}; l.commit() }, "", "the previous shutdown has not finished…"},
+		"during a roll":               {false, func(l *leader) { l.rolls("c") }, "", "a roll of…"},
+		"during a start":              {false, func(l *leader) { l.row.Order = &plan.Shutdown{Step: plan.StepCeph}; l.commit() }, "", "the previous shutdown has not finished…"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLeader(t)

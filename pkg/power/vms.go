@@ -45,20 +45,14 @@ func powerRowOf(state *core.State) opennebula.RowVersion {
 	return opennebula.RowVersion{Table: name, Key: plan.Key, Version: state.Rows(name)[plan.Key].Version}
 }
 
-// isOfLevel15 reports whether a shutdown handles its VMs in a way that all members of level 15 can continue. A shutdown
-// that has begun in that way stays with it.
-func isOfLevel15(state *core.State, o *plan.Shutdown) bool {
-	return state.Level < core.LevelStoppedVMs || (len(o.Guests) > 0 && !o.GuestsInTable)
-}
-
 // stopVMs is the step stop-guests.
 func (s *Controller) stopVMs(ctx context.Context, p poll) step.Result {
 	o := p.shutdown
-	switch {
-	case !hasFrontEnd(p.state):
+	if !hasFrontEnd(p.state) {
 		return step.Done()
-	case isOfLevel15(p.state, o):
-		return s.stopVMsOfLevel15(ctx, p)
+	}
+	if err := s.moveVMsIntoTable(ctx, o); err != nil {
+		return step.WaitFor(err)
 	}
 	round := opennebula.StopVMs{Began: o.Since, Hard: p.elapsed > guestsLimit(p.state), Basis: powerRowOf(p.state)}
 	found, err := step.Call[opennebula.Stopping](ctx, s.Daemon, opennebula.MethodStopVMs, round)
@@ -140,14 +134,17 @@ func vmsText(vms []int) string {
 
 // startVMs is the step start-guests. It makes the stopped VMs due, and waits for those that can start.
 func (s *Controller) startVMs(ctx context.Context, p poll) step.Result {
+	if isBeforeTable(p.shutdown) {
+		if err := s.moveVMsIntoTable(ctx, p.shutdown); err != nil {
+			return step.WaitFor(err)
+		}
+		return step.Record()
+	}
 	if hasHeldVMs(p.state) {
 		if err := s.releaseVMs(ctx, p.state); err != nil {
 			return step.WaitFor(err)
 		}
 		return step.Wait("the start has been requested")
-	}
-	if isOfLevel15(p.state, p.shutdown) {
-		return s.startVMsOfLevel15(ctx, p)
 	}
 	var notes []string
 	for _, service := range p.state.ServiceNames() {

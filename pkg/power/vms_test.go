@@ -31,11 +31,9 @@ type vmRig struct {
 	follows  bool
 	shutdown plan.Shutdown
 
-	rounds   []opennebula.StopVMs
-	found    opennebula.Stopping
-	switches []string         // the calls for level 15
-	open     map[string][]int // their responses, by action
-	err      error
+	rounds []opennebula.StopVMs
+	found  opennebula.Stopping
+	err    error
 }
 
 const vmsNow = core.Time(time.Hour)
@@ -55,11 +53,6 @@ func newVMRig(t *testing.T) *vmRig {
 		func(_ context.Context, _ requests.Caller, ask opennebula.StopVMs, _ func(any) error) (opennebula.Stopping, error) {
 			g.rounds = append(g.rounds, ask)
 			return g.found, g.err
-		})
-	requests.Handle(server, opennebula.MethodSwitchVMs, rpc.AccessChange,
-		func(_ context.Context, _ requests.Caller, ask opennebula.SwitchVMs, _ func(any) error) ([]int, error) {
-			g.switches = append(g.switches, fmt.Sprint(ask.Action, ask.VMs))
-			return g.open[ask.Action], g.err
 		})
 	g.Controller = &Controller{Daemon: &step.Daemon{Server: server, Leads: func() bool { return !g.follows }}}
 	return g
@@ -410,12 +403,24 @@ func TestNodeWithoutLibvirtGoesOffAtOnce(t *testing.T) {
 	for err, warns := range map[error]bool{exec.ErrNotFound: false, errors.New("libvirtd does not run"): true} {
 		synctest.Test(t, func(t *testing.T) {
 			g, began := newVMRig(t), time.Now()
-			g.stopOwnVMs(t.Context())
 			g.Hypervisor = func(context.Context, ...string) ([]byte, error) { return nil, err }
 			g.stopOwnVMs(t.Context())
 			if time.Since(began) > 0 || strings.Contains(g.log.String(), "WARN") != warns {
 				t.Errorf("%v: %s, log %s", err, time.Since(began), &g.log)
 			}
 		})
+	}
+}
+
+// The nodes were upgraded during a shutdown that has begun at level 15.
+func TestVMsOfAnOldShutdownAreStarted(t *testing.T) {
+	g := newVMRig(t)
+	g.shutdown.Guests = map[core.ServiceName][]int{"one": {4, 7}}
+	if result := g.start(0); result != step.Record() || !g.shutdown.GuestsInTable {
+		t.Errorf("the first poll: %+v", result)
+	}
+	g.want(g.start(0), "has been requested", "")
+	if row := g.stopped(); !row.IsDue() || !slices.Equal(row.VMs, []int{4, 7}) || !slices.Equal(row.ByOpenNebula, row.VMs) {
+		t.Errorf("the row is %+v", row)
 	}
 }

@@ -26,7 +26,7 @@ func (n *node) rememberVMs(state *core.State, vms []int) {
 		recorded := row.Value.All()
 		vms = slices.DeleteFunc(vms, func(vm int) bool { return slices.Contains(recorded, vm) })
 	}
-	if len(vms) == 0 || state.Level < core.LevelStoppedVMs {
+	if len(vms) == 0 {
 		return
 	}
 	for _, spec := range state.Spec.Services {

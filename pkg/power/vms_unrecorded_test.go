@@ -39,12 +39,6 @@ func (s *site) turnBack(isCompared bool) {
 	s.Has.Services = with(maps.Clone(s.Has.Services), "one", service)
 }
 
-func (s *site) setLevel15() {
-	s.Lock()
-	defer s.Unlock()
-	s.Has.Level = 15
-}
-
 func TestNodeThatStaysOnRecordsItsVMs(t *testing.T) {
 	recorded := func(vms ...int) func(*site) {
 		return func(s *site) { s.putStopped(opennebula.Stopped{VMs: vms}) }
@@ -58,7 +52,6 @@ func TestNodeThatStaysOnRecordsItsVMs(t *testing.T) {
 		"the start is over":            {meanwhile: func(s *site) { s.put(plan.Power{}) }, want: "map[a:[1 2]] []", isDue: true},
 		"the leader has recorded one":  {before: recorded(1), want: "map[a:[2]] []"},
 		"the leader has recorded both": {before: recorded(1, 2), want: "map[] []"},
-		"the upgrade is not finalised": {before: (*site).setLevel15, want: "map[] []"},
 		"a rollback was compared":      {before: func(s *site) { s.turnBack(true) }, want: "map[a:[1 2]] []"},
 		"a rollback was not compared":  {before: func(s *site) { s.turnBack(false) }, want: "map[a:[1 2]] [1 2]"},
 		"a rollback follows":           {before: recorded(7), meanwhile: func(s *site) { s.turnBack(true) }, want: "map[a:[1 2]] [1 2 7]"},

@@ -36,7 +36,7 @@ func (p *poll) mayLeave(ctx context.Context) step.Result {
 }
 
 // mayBegin is the node's own check just before its command or its reboot. The leader's check may be out of date, for
-// example after a resumption or a restart of keeponed. A leader below level 16 has not checked for VMs at all.
+// example after a resumption or a restart of keeponed.
 func (p *poll) mayBegin(ctx context.Context) step.Result {
 	if result := noObstacle(p.state); !result.IsDone() {
 		return result

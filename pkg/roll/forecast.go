@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
@@ -16,7 +15,6 @@ import (
 // forecast predicts what a roll would do about the VMs of each node, and whether that forbids the roll.
 func (c *Controller) forecast(ctx context.Context, now observation, ask plan.StartRoll, order []core.NodeName) *plan.Forecast {
 	f := &plan.Forecast{VMs: []plan.VMForecast{}, Notes: []string{}}
-	older := olderNodes(now.facts.View, order)
 	var unknown error // the first one
 	for _, node := range order {
 		domains, err := evacuation.Domains(ctx, c.Daemon, node)
@@ -31,13 +29,10 @@ func (c *Controller) forecast(ctx context.Context, now observation, ask plan.Sta
 		}
 		f.VMs = append(f.VMs, forecastVMs(&now.state, node, ask.Unmovable, domains, migration)...)
 	}
-	if len(older) > 0 {
-		f.Notes = append(f.Notes, olderNote(ask, older))
-	}
 	waits := ask.Unmovable == plan.UnmovableWait
 	switch {
 	case unknown == nil:
-	case waits || len(older) > 0: // an older holder can't predict
+	case waits:
 		f.Notes = append(f.Notes, fmt.Sprintf("It is not known which VMs can't migrate: %v", unknown))
 	default:
 		f.Refusal = cmp.Or(f.Refusal, fmt.Sprintf("can't start a roll, because it is not known which VMs can't migrate: %v. --unmovable wait starts it anyway", unknown))
@@ -46,25 +41,6 @@ func (c *Controller) forecast(ctx context.Context, now observation, ask plan.Sta
 		f.Refusal = cmp.Or(f.Refusal, blockedText(f.VMs, ask.Unmovable))
 	}
 	return f
-}
-
-// olderNodes returns the nodes below vmsLevel. The leader reports nothing to itself, and may be missing.
-func olderNodes(view core.View, nodes []core.NodeName) []string {
-	var older []string
-	for _, name := range nodes {
-		if report := view.Nodes[name].Report; report != nil && report.Level < vmsLevel {
-			older = append(older, string(name))
-		}
-	}
-	return older
-}
-
-func olderNote(ask plan.StartRoll, older []string) string {
-	note := fmt.Sprintf("An older version of keepone runs on %s. It reboots without a check for VMs that OpenNebula does not list", terminal.Names(older, "and"))
-	if len(ask.Command) > 0 && !ask.IsUpgrade() {
-		note += ". It does not answer dpkg's questions or notice a new kernel either, unless you use --upgrade"
-	}
-	return note
 }
 
 // forecastVMs returns the VMs of a node that do not simply migrate.

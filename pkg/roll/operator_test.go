@@ -29,13 +29,6 @@ func TestBadRequests(t *testing.T) {
 			w.refuses(ask, reason)
 		})
 	}
-	inWorld(t, "levels", func(w *world) {
-		w.Has.Level = 14
-		w.refuses(plan.StartRoll{Reboot: true, DryRun: true, CommandLimit: time.Hour, WaitLimit: time.Hour}, "upgrade finalize")
-		w.Has.Level = 15
-		w.refuses(with(reboot, plan.UnmovableStop), "upgrade finalize")
-		w.start(reboot)
-	})
 	inWorld(t, "second roll", func(w *world) {
 		w.start(reboot)
 		dry := update

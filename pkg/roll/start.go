@@ -24,16 +24,11 @@ const (
 	longestStep      = 24 * time.Hour
 	// reportsTimeout is how long a request waits for an election, or for the reports of a busy node.
 	reportsTimeout = 20 * time.Second
-	// vmsLevel is the level of the versions that check for VMs, and know plan.Roll.StoppedVMs.
-	vmsLevel = 16
 )
 
 // startRoll plans a roll, and starts it unless it is a dry run.
 func (c *Controller) startRoll(ctx context.Context, caller requests.Caller, ask plan.StartRoll, _ func(any) error) (plan.Roll, error) {
 	if err := validate(ask); err != nil {
-		return plan.Roll{}, err
-	}
-	if err := c.CheckLevel(core.SetRow{}); err != nil {
 		return plan.Roll{}, err
 	}
 	r, err := c.plan(ctx, ask)
@@ -82,9 +77,6 @@ func (c *Controller) plan(ctx context.Context, ask plan.StartRoll) (plan.Roll, e
 	state := c.Cluster.State()
 	if err := step.RefuseDuringRoll(&state); err != nil {
 		return plan.Roll{}, err
-	}
-	if ask.Unmovable == plan.UnmovableStop && state.Level < vmsLevel {
-		return plan.Roll{}, rpc.Refuse("can't start a roll with --unmovable stop: %v", core.ErrLevel)
 	}
 	now, err := c.awaitReports(ctx)
 	if err != nil {

@@ -21,8 +21,7 @@ type stepSpec struct {
 	applies func(*poll) bool
 }
 
-// steps returns the steps in their order. A leader below level 16 skips a step that it does not know, so the two steps that
-// stop and start VMs only apply to a roll that needs level 16.
+// steps returns the steps in their order.
 func steps() []stepSpec {
 	return []stepSpec{
 		{plan.StepCheck, checkTimeout, (*poll).check, nil},

@@ -87,27 +87,7 @@ func TestForecast(t *testing.T) {
 			w.t.Errorf("%+v", f)
 		}
 		w.refuses(reboot, "not known which VMs")
-		w.changeView("b", func(v *core.NodeView) { v.Report.Level = 15 })
-		w.start(reboot)
 	})
-}
-
-func TestForecastNamesOlderNodes(t *testing.T) {
-	upgrade := update
-	upgrade.Command = plan.UpgradeCommand()
-	for name, ask := range map[string]plan.StartRoll{"reboot": reboot, "upgrade": upgrade, "command": update} {
-		inWorld(t, name, func(w *world) {
-			w.changeView("b", func(v *core.NodeView) { v.Report.Level = 15 })
-			notes := strings.Join(w.dryRun(ask).Notes, "\n")
-			w.wantText(notes, "older version of keepone runs on b.")
-			if strings.Contains(notes, "dpkg") != (name == "command") {
-				w.t.Error(notes)
-			}
-		})
-	}
-	if older := olderNodes(core.View{}, []core.NodeName{"a"}); older != nil {
-		t.Errorf("without a report %v counts as older", older)
-	}
 }
 
 func TestNoVMEndsUnasked(t *testing.T) {

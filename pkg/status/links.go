@@ -7,8 +7,7 @@ import (
 )
 
 // LinkMismatches returns a sentence for each link on which a node's address differs from the cluster document. The
-// other nodes send to the address in the document. An older version does not report its addresses, in which case
-// uses and the result are nil.
+// other nodes send to the address in the document. The result is nil if the node has not reported its addresses.
 func LinkMismatches(uses, wants []netip.Addr) []string {
 	var list []string
 	for _, f := range linkMismatches(Subject{}, uses, wants) {

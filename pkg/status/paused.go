@@ -29,11 +29,3 @@ func pausedProblem(svc Service) Finding {
 		Steps: []string{"run `keepone status` on another node. If that has a quorum, the service moves there. Otherwise restore the quorum"},
 	}
 }
-
-// withoutQuorum says what happens to running services while there is no quorum.
-func (b builder) withoutQuorum() string {
-	if b.state.Level < core.LevelPatience {
-		return "running services stop when their leases expire"
-	}
-	return "running services are paused unless their node reaches keepone-guard on every node"
-}

@@ -51,7 +51,16 @@ func (b builder) problems(s Status) []Problem {
 		list.Add(RankMinor, b.deviceProblems(AboutHost(host.Name))...)
 	}
 	list.Report(RankMinor, b.caProblems()...)
-	if core.FinalizeDue(b.state, b.facts.View) {
+	if b.state.IsTooOld() && b.facts.Quorum {
+		list.Report(RankAtRisk, Finding{
+			Kind: "upgrade", Subject: AboutCluster(),
+			Title: Fact("this version does nothing in this cluster, because the cluster was not finalized with version %s", core.OldestVersion),
+			Steps: []string{
+				"install this version on every node in maintenance mode, then run `keepone upgrade finalize`",
+				"or install " + core.OldestVersion + " node by node, and finalize that upgrade first",
+			},
+		})
+	} else if core.FinalizeDue(b.state, b.facts.View) {
 		list.Report(RankNotice, Finding{
 			Kind: "upgrade", Subject: AboutCluster(),
 			Title: Fact("every node runs the new version, but its new features are not enabled yet"),
@@ -103,8 +112,9 @@ func (b builder) quorumProblem(s Status) Finding {
 	}
 	f := Finding{
 		Kind: KindQuorum, Subject: AboutCluster(),
-		Title:  Fact("no quorum"),
-		Effect: "No leader reaches a majority of the nodes. Nothing can be started or moved, and " + b.withoutQuorum(),
+		Title: Fact("no quorum"),
+		Effect: "No leader reaches a majority of the nodes. Nothing can be started or moved, and " +
+			"running services are paused unless their node reaches keepone-guard on every node",
 	}
 	if len(noDaemon) > 0 {
 		f.Steps = append(f.Steps, "Start keeponed on "+strings.Join(noDaemon, ", ")+": `systemctl start keeponed`")

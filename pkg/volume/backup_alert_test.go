@@ -26,7 +26,7 @@ func TestServiceWithoutBackup(t *testing.T) {
 		"before the first backup": {level: core.Level, schedule: nightly, advice: "makes the first backup"},
 		"declined":                {level: core.Level, schedule: core.BackupSpec{Declined: true}},
 		"a manual backup":         {level: core.Level, hasBackup: true},
-		"before the finalization": {level: core.LevelPatience},
+		"before the finalization": {level: core.OldestLevel},
 	} {
 		t.Run(name, func(t *testing.T) {
 			snapshot := statustest.Healthy()

@@ -2,7 +2,6 @@ package volume
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -79,7 +78,7 @@ func (s *Server) noteHealth(ctx context.Context, service core.ServiceName, place
 	health.Reason = publicText(health.Reason)
 	found := backupDamage{Health: health, To: publicText(place.To)}
 	_, err := table.Commit(ctx, s.Cluster, func(state *core.State) (core.Command, error) { return found.command(state, service) })
-	if err != nil && !errors.Is(err, core.ErrLevel) {
+	if err != nil {
 		s.Log.Warn("damaged backups may be missing in status", "service", string(service), "err", err)
 	}
 }

@@ -146,7 +146,7 @@ func TestEncryptedDirectoryNeverBecomesPlain(t *testing.T) {
 }
 
 func TestNoEncryptionBeforeTheFinalization(t *testing.T) {
-	k := newKeyTest(t, core.LevelPatience, t.TempDir())
+	k := newKeyTest(t, core.OldestLevel, t.TempDir())
 	if prepared, err := k.prepare(""); err != nil || prepared.Key != "" {
 		t.Errorf("older nodes can't use the directory: %v", err)
 	}

@@ -2,7 +2,6 @@ package volume
 
 import (
 	"context"
-	"errors"
 	"path"
 	"time"
 
@@ -23,13 +22,12 @@ type backupResult struct {
 	Plain   bool      `json:",omitempty"` // To is a directory that is not encrypted
 }
 
-// noteBackup records a backup that was read back, or an attempt by the schedule that failed. Below the level that
-// introduced these records, it does nothing.
+// noteBackup records a backup that was read back, or an attempt by the schedule that failed.
 func (s *Server) noteBackup(ctx context.Context, service core.ServiceName, result backupResult) {
 	ctx, cancel := clock.WithTimeout(ctx, requests.EventTimeout)
 	defer cancel()
 	_, err := table.Commit(ctx, s.Cluster, func(state *core.State) (core.Command, error) { return result.command(state, service) })
-	if err != nil && !errors.Is(err, core.ErrLevel) {
+	if err != nil {
 		s.Log.Warn("a backup is missing in status", "service", string(service), "err", err)
 	}
 }
@@ -37,9 +35,6 @@ func (s *Server) noteBackup(ctx context.Context, service core.ServiceName, resul
 // command returns the command that records the result in s. The backup that is recorded last counts as the
 // newest, because the clock of an earlier one may have been wrong. The history gets the first failure, and the first backup after it.
 func (r backupResult) command(s *core.State, service core.ServiceName) (core.Command, error) {
-	if !s.HasTables() { // older members know only this command
-		return core.NoteBackup{Service: service, Time: r.Time, To: r.To, Failure: r.Failure}, nil
-	}
 	row, _ := backupTable.Get(s, string(service))
 	last, reason := row.Value, ""
 	switch {

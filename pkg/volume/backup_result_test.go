@@ -41,8 +41,7 @@ func TestBackupsSurviveUpgrade(t *testing.T) {
 	}
 }
 
-// TestNoteBackup: a failure keeps the newest backup, and the next success ends it. Results and events
-// are the same whichever command the Finalize overtakes.
+// TestNoteBackup: a failure keeps the newest backup, and the next success ends it.
 func TestNoteBackup(t *testing.T) {
 	const to, hidden = "restic:rest:https://keepone:hunter2@nas/one", "restic:rest:https://keepone:***@nas/one"
 	day := time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)
@@ -52,31 +51,29 @@ func TestNoteBackup(t *testing.T) {
 		{backupResult{Failure: to}, backupResult{Time: day, To: "/mnt", Failure: hidden}},
 		{backupResult{Time: day.Add(time.Hour), To: to}, backupResult{Time: day.Add(time.Hour), To: hidden}},
 	}
-	for overtaken := range len(steps) + 1 {
-		synctest.Test(t, func(t *testing.T) {
-			cluster := requeststest.NewUpgrading(t)
-			s := &Server{Server: &requests.Server{Cluster: cluster, Log: slog.New(slog.DiscardHandler)}}
-			for i, step := range steps {
-				cluster.Overtake = i == overtaken
-				s.noteBackup(t.Context(), "one", step.note)
-				if got := backupResults(cluster.Has)["one"]; got != step.want || (cluster.Has.Tables != nil) != (i >= overtaken) {
-					t.Errorf("Finalize before step %d: step %d has %+v", overtaken, i, got)
-				}
+	synctest.Test(t, func(t *testing.T) {
+		cluster := requeststest.NewUpgrading(t)
+		cluster.Finalize(t)
+		s := &Server{Server: &requests.Server{Cluster: cluster, Log: slog.New(slog.DiscardHandler)}}
+		for i, step := range steps {
+			s.noteBackup(t.Context(), "one", step.note)
+			if got := backupResults(cluster.Has)["one"]; got != step.want {
+				t.Errorf("step %d has %+v", i, got)
 			}
-			var events []string
-			for _, e := range cluster.Has.History {
-				if e.Kind == core.EventBackup && e.Service == "one" {
-					events = append(events, e.Reason)
-				}
+		}
+		var events []string
+		for _, e := range cluster.Has.History {
+			if e.Kind == core.EventBackup && e.Service == "one" {
+				events = append(events, e.Reason)
 			}
-			if !slices.Equal(events, []string{"its backup failed: full", "its backups work again"}) {
-				t.Errorf("Finalize before step %d: %q", overtaken, events)
-			}
-			if seen := fmt.Sprint(requests.WithoutSecrets(cluster.Has)); strings.Contains(seen, "hunter2") {
-				t.Errorf("a caller sees %s", seen)
-			}
-		})
-	}
+		}
+		if !slices.Equal(events, []string{"its backup failed: full", "its backups work again"}) {
+			t.Errorf("events: %q", events)
+		}
+		if seen := fmt.Sprint(requests.WithoutSecrets(cluster.Has)); strings.Contains(seen, "hunter2") {
+			t.Errorf("a caller sees %s", seen)
+		}
+	})
 }
 
 // TestLongestBackupResult: any result fits into a row, and the row belongs to its service.

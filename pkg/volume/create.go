@@ -178,9 +178,6 @@ func (s *Server) turnBack(service core.ServiceName, cause core.TurnCause) func(c
 		if _, err := s.jobOfStopped(&state, service); err != nil {
 			return err
 		}
-		if state.Level < core.LevelOf(turn) {
-			return nil
-		}
 		return s.Commit(ctx, turn)
 	}
 }

@@ -51,9 +51,6 @@ func (s *Server) RollBack(ctx context.Context, c requests.Caller, service core.S
 // rollBackWithin is RollBack as a part of another operation, such as an upgrade that has failed.
 func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, request RollbackRequest, within string, send func(any) error) (RolledBack, error) {
 	service, to := request.Service, request.To
-	if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
-		return RolledBack{}, err
-	}
 	if s.Cluster.State().Maintenance.On {
 		return RolledBack{}, rpc.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", service)
 	}

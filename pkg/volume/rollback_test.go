@@ -37,7 +37,6 @@ func TestRollBack(t *testing.T) {
 	}{
 		"done":             {},
 		"not carried out":  {lost: true, want: "its volume was not rolled back"},
-		"older members":    {change: func(s *core.State) { s.Level = 0 }, want: "keepone upgrade finalize"},
 		"in maintenance":   {change: func(s *core.State) { s.Maintenance.On = true }, want: "keepone maintenance off"},
 		"unknown service":  {change: func(s *core.State) { s.Spec.Services = nil }, want: "no service"},
 		"holder is silent": {change: func(s *core.State) { s.Nodes["n2"] = core.Node{State: core.NodeDown} }, want: "keepone fence n2"},

@@ -108,11 +108,6 @@ func (s *Server) upgrade(ctx context.Context, c requests.Caller, request Upgrade
 	if err := s.checkMains(&state); err != nil {
 		return Upgraded{}, err
 	}
-	if request.AutoRollback {
-		if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
-			return Upgraded{}, err
-		}
-	}
 	return requests.DetachSending(ctx, s.Server, send, func(daemon context.Context, send func(any) error) (Upgraded, error) {
 		return s.upgradeOn(ctx, daemon, c, g.Node, request, send)
 	})
@@ -215,7 +210,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 // explainNoRollback returns why an automatic rollback has failed. An orderly stop turns maintenance mode on.
 func (s *Server) explainNoRollback(err error) string {
 	state := s.Cluster.State()
-	if state.Maintenance.On && state.Level >= core.LevelUnfinishedUpgrades {
+	if state.Maintenance.On {
 		return err.Error() + ". If a shutdown of the cluster is the cause, keepone rolls back when the cluster starts again"
 	}
 	return err.Error()

@@ -30,12 +30,8 @@ type UnfinishedUpgrade struct {
 	TakenOver bool `json:",omitempty"`
 }
 
-// recordUpgrade stores the row of an upgrade. Below its level it stores nothing, because an older leader would leave the
-// row behind, and a later orderly stop would return to an outdated snapshot.
+// recordUpgrade stores the row of an upgrade.
 func (s *Server) recordUpgrade(ctx context.Context, service core.ServiceName, upgrade UnfinishedUpgrade) error {
-	if s.Cluster.State().Level < core.LevelUnfinishedUpgrades {
-		return nil
-	}
 	return s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		put, err := UnfinishedUpgrades.Put(state, string(service), upgrade)
 		put.Service = service
@@ -49,9 +45,6 @@ var errTakenOver = errors.New("this node was unreachable during the upgrade, so 
 // updateUpgrade changes the row of an upgrade, or removes it if next is nil. It returns errTakenOver, and changes nothing, if the
 // leader has dealt with the row. Other failures are logged, and the leader removes the row later.
 func (s *Server) updateUpgrade(ctx context.Context, service core.ServiceName, operation string, next *UnfinishedUpgrade) error {
-	if s.Cluster.State().Level < core.LevelUnfinishedUpgrades {
-		return nil
-	}
 	isTakenOver := false
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		row, has := UnfinishedUpgrades.Get(state, string(service))

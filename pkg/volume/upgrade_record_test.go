@@ -78,18 +78,3 @@ func TestUpgradeThatTheLeaderHasTakenOverIsLeftAlone(t *testing.T) {
 		}
 	}
 }
-
-func TestNoRecordOfAnUpgradeBelowItsLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, v := newWithVolume(t)
-		v.Led.Lock()
-		v.Has.Level = core.LevelUnfinishedUpgrades - 1
-		v.Led.Unlock()
-		_, _ = upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
-			if _, has := v.unfinished(); has {
-				t.Error("an older leader would never remove this row")
-			}
-			return 0, nil
-		})
-	})
-}

@@ -148,9 +148,6 @@ func (p *pendingLogouts) forgetCommitted(state *core.State) error {
 
 // commit is the table.Change that stores the pending logouts of one token.
 func (p *pendingLogouts) commit(state *core.State) (core.Command, error) {
-	if !state.HasTables() {
-		return nil, nil
-	}
 	for _, token := range tokenTable.All(state) {
 		row, _ := logoutTable.Get(state, token.Value.key())
 		if all := p.of(state, token.Value); !row.Value.containsAll(all) {

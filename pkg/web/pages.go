@@ -50,7 +50,7 @@ func (s *Server) announce(ctx context.Context, address string) {
 			row, _ := pageTable.Get(state, string(s.Node))
 			done = row.Value == address
 			switch {
-			case done || !state.HasTables():
+			case done:
 				return nil, nil
 			case address == "":
 				return pageTable.Remove(state, string(s.Node)), nil

@@ -105,9 +105,6 @@ var webTokenName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustComp
 
 // addWebToken creates a token for the web page. Only its hash is committed.
 func (s *Server) addWebToken(ctx context.Context, c requests.Caller, ask AddToken, _ func(any) error) (TokenMade, error) {
-	if err := s.CheckLevel(core.AddWebToken{}); err != nil {
-		return TokenMade{}, err
-	}
 	switch {
 	case !webTokenName().MatchString(ask.Name):
 		return TokenMade{}, rpc.Refuse("%q is not a valid token name: use up to 40 letters, digits and . _ @ + -", core.Truncate(ask.Name, 40))
@@ -130,8 +127,6 @@ func addToken(name string, token storedToken, by string, now core.Time) table.Ch
 		tokens := tokenTable.All(s)
 		maps.DeleteFunc(tokens, func(_ string, row table.Row[storedToken]) bool { return now >= expires(row) })
 		switch _, had := tokens[name]; {
-		case !s.HasTables(): // older members know only this command
-			return core.AddWebToken{Name: name, Hash: token.Hash, Role: string(token.Role), For: token.For, By: by}, nil
 		case had:
 			return nil, fmt.Errorf("there is a web token %q already: revoke it first, or use another name", name)
 		case len(tokens) >= maxWebTokens:
@@ -150,11 +145,8 @@ func (s *Server) revokeWebToken(ctx context.Context, c requests.Caller, ask Revo
 // revokeToken returns the change that removes a token.
 func revokeToken(name, by string) table.Change {
 	return func(s *core.State) (core.Command, error) {
-		switch _, has := tokenTable.Get(s, name); {
-		case !has:
+		if _, has := tokenTable.Get(s, name); !has {
 			return nil, fmt.Errorf("there is no token %q: `keepone web token list` shows them", core.Truncate(name, 40))
-		case !s.HasTables(): // older members know only this command
-			return core.RevokeWebToken{Name: name, By: by}, nil
 		}
 		remove := tokenTable.Remove(s, name)
 		remove.EventKind, remove.Reason = core.EventConfig, fmt.Sprintf("web token %s revoked by %s", name, by)

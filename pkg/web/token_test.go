@@ -65,10 +65,6 @@ func TestWebTokens(t *testing.T) {
 	if _, err := s.visitorOf(bob); err == nil {
 		t.Error("a revoked token is accepted")
 	}
-	cluster.Has.Level = core.LevelOf(core.AddWebToken{}) - 1
-	if _, err := add("eve", RoleView, time.Hour); err == nil || !strings.Contains(err.Error(), "keepone upgrade finalize") {
-		t.Errorf("with older members: %v", err)
-	}
 }
 
 func second[T any](_ T, err error) error { return err }
@@ -94,48 +90,6 @@ func TestTokenWithoutLeader(t *testing.T) {
 	})
 }
 
-// TestTokensSurviveUpgrade: a token of 092d305 works before and after the Finalize, and so does a
-// command that the Finalize overtakes. No caller gets a hash.
-func TestTokensSurviveUpgrade(t *testing.T) {
-	for _, overtaken := range []string{"add", "revoke"} {
-		synctest.Test(t, func(t *testing.T) {
-			cluster := requeststest.NewUpgrading(t)
-			s := &Server{Server: &requests.Server{Node: "n1", Cluster: cluster}}
-			root := requests.Caller{Name: "root"}
-			check := func() {
-				t.Helper()
-				list, _ := s.listWebTokens(t.Context(), root, struct{}{}, nil)
-				want := Token{Name: "ann", Role: RoleOperate, Created: time.Date(1999, 12, 31, 23, 0, 2, 0, time.UTC), Left: time.Hour - 8*time.Second}
-				if user, err := s.visitorOf("keepone_web_ANN"); err != nil || user.name != "ann" || user.role != RoleOperate || list.Tokens[0] != want {
-					t.Errorf("%+v, %v, %+v", user, err, list)
-				}
-				if seen := fmt.Sprintf("%+v", requests.WithoutSecrets(cluster.Has)); strings.Contains(seen, "Hash") {
-					t.Errorf("a caller sees %s", seen)
-				}
-			}
-			bob, err := s.addWebToken(t.Context(), root, AddToken{Name: "bob", Role: RoleView, For: time.Hour}, nil)
-			if check(); err != nil || len(cluster.Has.WebTokens) != 2 || cluster.Has.Tables != nil {
-				t.Fatalf("below level 15: %v, %+v", err, cluster.Has.Tables)
-			}
-			cluster.Overtake = overtaken == "add"
-			eve, err := s.addWebToken(t.Context(), root, AddToken{Name: "eve", Role: RoleView, For: time.Hour}, nil)
-			cluster.Overtake = overtaken == "revoke"
-			if err := errors.Join(err, second(s.revokeWebToken(t.Context(), root, RevokeToken{Name: "bob"}, nil))); err != nil {
-				t.Fatal(err)
-			}
-			check()
-			if second(s.visitorOf(bob.Token)) == nil || second(s.visitorOf(eve.Token)) != nil || !cluster.Has.HasTables() {
-				t.Errorf("%s: %+v", overtaken, cluster.Has.Tables)
-			}
-			for _, reason := range []string{"web token eve (view) created by root on n1", "web token bob revoked by root on n1"} {
-				if n := strings.Count(fmt.Sprint(cluster.Has.History), reason); n != 1 {
-					t.Errorf("%s: %d events %q", overtaken, n, reason)
-				}
-			}
-		})
-	}
-}
-
 func TestTooManyTokens(t *testing.T) {
 	s := &Server{Server: &requests.Server{Cluster: &requeststest.OneMember{Has: core.State{Level: core.Level}}}}
 	for i := range maxWebTokens + 1 {
@@ -144,4 +98,26 @@ func TestTooManyTokens(t *testing.T) {
 			t.Fatalf("token %d: %v", i, err)
 		}
 	}
+}
+
+// TestTokensSurviveUpgrade: a token of 092d305 works before and after the Finalize. No caller gets a hash.
+func TestTokensSurviveUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := requeststest.NewUpgrading(t)
+		s := &Server{Server: &requests.Server{Node: "n1", Cluster: cluster}}
+		check := func() {
+			t.Helper()
+			list, _ := s.listWebTokens(t.Context(), requests.Caller{Name: "root"}, struct{}{}, nil)
+			want := Token{Name: "ann", Role: RoleOperate, Created: time.Date(1999, 12, 31, 23, 0, 2, 0, time.UTC), Left: time.Hour - 8*time.Second}
+			if user, err := s.visitorOf("keepone_web_ANN"); err != nil || user.name != "ann" || user.role != RoleOperate || list.Tokens[0] != want {
+				t.Errorf("%+v, %v, %+v", user, err, list)
+			}
+			if seen := fmt.Sprintf("%+v", requests.WithoutSecrets(cluster.Has)); strings.Contains(seen, "Hash") {
+				t.Errorf("a caller sees %s", seen)
+			}
+		}
+		check()
+		cluster.Finalize(t)
+		check()
+	})
 }

@@ -52,9 +52,6 @@ func (s *Server) upkeep(ctx context.Context) (isUnfinished bool) {
 
 // removeExpiredToken is the table.Change that removes a token that expired long ago.
 func (s *Server) removeExpiredToken(state *core.State) (core.Command, error) {
-	if !state.HasTables() {
-		return nil, nil
-	}
 	for name, token := range tokenTable.All(state) {
 		if s.Cluster.Now() >= expires(token).Add(keepExpired) {
 			remove := tokenTable.Remove(state, name)

@@ -3,6 +3,7 @@ package released
 import (
 	_ "embed" // releases.txt
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -46,14 +47,11 @@ func parse(text string) ([]Release, error) {
 	return all, nil
 }
 
-// Distinct returns the releases that differ in their level or formats. Of several that don't, it returns the newest.
-func Distinct(all []Release) []Release {
-	var distinct []Release
-	for i, r := range all {
-		isLikeNext := i+1 < len(all) && all[i+1].Level == r.Level && all[i+1].Introduced == ""
-		if !isLikeNext {
-			distinct = append(distinct, r)
-		}
+// Levels returns the level of each release once, lowest first.
+func Levels() []int {
+	var levels []int
+	for _, r := range All() {
+		levels = append(levels, r.Level)
 	}
-	return distinct
+	return slices.Compact(levels)
 }

@@ -4,24 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
-)
 
-func TestDistinctKeepsEachLevelAndFormat(t *testing.T) {
-	all, err := parse("# comment\na 1a 6 the log\r\nb 2b 6\nc 3c 6 backups\n\nd 4d 7\ne 5e 7\n")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got []string
-	for _, r := range Distinct(all) {
-		got = append(got, r.Name)
-	}
-	if want := []string{"b", "c", "e"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
+	"github.com/keepone-ha/keepone/pkg/core"
+)
 
 func TestBadLineIsNamed(t *testing.T) {
 	for _, line := range []string{"b 2b", "b 2b backups"} {
@@ -57,5 +44,17 @@ func TestPageOfFormatsListsTheReleases(t *testing.T) {
 	}
 	if err := os.WriteFile(page, []byte(before+head+want.String()+"\n\n"+after), 0o644); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// Nodes run together only with the previous release.
+func TestPreviousReleaseIsTheOldestSupported(t *testing.T) {
+	all := All()
+	previous := all[len(all)-1]
+	if previous.Level == core.Level {
+		t.Skip("this version is released, and has no new level yet")
+	}
+	if previous.Name != core.OldestVersion || previous.Level != core.OldestLevel {
+		t.Errorf("the previous release is %s at level %d: see \"Release\" in CONTRIBUTING.md", previous.Name, previous.Level)
 	}
 }

@@ -12,7 +12,6 @@ import (
 // event, and of the cards of the status whenever they change. test/wording compares it between two builds.
 func Behaviour(p Plan) []string {
 	w := New(p.Shape, false)
-	w.checks.ignoresSentences = true
 	var lines []string
 	shown := ""
 	var poll func()

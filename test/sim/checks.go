@@ -15,8 +15,6 @@ const lookEvery = 100 * time.Millisecond
 
 // checks compare the truth, which only the simulator knows, with the guarantees.
 type checks struct {
-	ignoresSentences bool // because a build for Behaviour may have none
-
 	w             *World
 	broken        []string
 	stalled       string        // what did not happen within its time limit
@@ -199,10 +197,9 @@ func (c *checks) step(was core.State, e core.Entry, is core.State) {
 	if err := core.Check(was, e, is); err != nil {
 		c.breaks("%s %+v: %v", e.Kind(), e.Command, err)
 	}
-	if i := slices.IndexFunc(c.w.nodes, func(n *node) bool { return n.older }); i >= 0 && core.LevelOf(e.Command) > 0 {
+	if i := slices.IndexFunc(c.w.nodes, func(n *node) bool { return n.older }); i >= 0 && core.LevelOf(e.Command) > core.OldestLevel {
 		c.breaks("%s halts: its version is older than %s %+v", c.w.nodes[i].name, e.Kind(), e.Command)
 	}
-	c.eventFacts(was, is)
 	c.leasesOver(is)
 	switch v := e.Command.(type) {
 	case core.Vacated:

@@ -214,7 +214,7 @@ func (d *daemon) propose(p *process, c core.Command, bound time.Duration) core.O
 
 // proposeIn has c committed, like replica.Propose: it looks for a leader until the span ends.
 func (d *daemon) proposeIn(p *process, s *span, c core.Command) (core.Outcome, error) {
-	c = core.ForLevel(c, d.state().Level)
+	c = core.WithFacts(c)
 	for s.Err() == nil {
 		l := d.hint
 		if l == nil || l.daemon == nil || l != d.n && !p.w.net.connected(d.n, l) {
@@ -332,7 +332,7 @@ func (d *daemon) managerUptime() time.Duration {
 func (d *daemon) says() core.Report {
 	r := core.Report{BootID: d.n.life, Ready: map[core.ServiceName]core.Ready{}, Version: "sim", Level: core.Level, Uptime: d.observer.Up(0, d.n.read()), HeartbeatsFrom: d.observer.Hears(*d.state(), d.n.read())}
 	if d.n.older {
-		r.Version, r.DocumentDigest, r.Level, r.Uptime, r.HeartbeatsFrom = "", "", 0, 0, nil
+		r.Version, r.Level = core.OldestVersion, core.OldestLevel
 	}
 	r.BMCs, r.BMCIdentities = d.devices.checks.Problems(d.state().Spec.Machines()), d.devices.reader.Identities()
 	r.SeenOn = d.devices.reader.SeenOnAt(d.clusterNow(), d.n.read())
@@ -351,10 +351,8 @@ func (d *daemon) says() core.Report {
 			r.Ready[name] = core.Ready{Reason: "this node shuts down", ImageEpoch: ready.ImageEpoch}
 		}
 	}
-	if !d.n.older {
-		r.ManagerUptime = d.managerUptime()
-		r.Uplinks = d.uplinks.Report(time.Unix(0, 0).Add(d.n.w.now))
-	}
+	r.ManagerUptime = d.managerUptime()
+	r.Uplinks = d.uplinks.Report(time.Unix(0, 0).Add(d.n.w.now))
 	return r
 }
 

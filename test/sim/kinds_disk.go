@@ -131,10 +131,10 @@ func restoredDisk(w *World, n *node, a Act) func() {
 }
 
 // mixedVersions restarts one node after the other, as an upgrade does. Each version reads what the
-// other one writes: the State passes through a snapshot, and the older keeponed leaves out of its
-// reports what it does not know. When all nodes are upgraded, an operator finalizes the upgrade.
+// other one writes: the State passes through a snapshot, and the older keeponed reports
+// its level. When all nodes are upgraded, an operator finalizes the upgrade.
 func mixedVersions(w *World, _ *node, a Act) func() {
-	if w.raft.newest().Level > 0 {
+	if w.raft.newest().Level > core.OldestLevel {
 		return w.noEffect()
 	}
 	for i, n := range w.nodes {

@@ -32,9 +32,9 @@ func Draw(seed uint64) Plan {
 	}
 	if shape.Manager = core.ManagerKeepone; seed%3 == 2 {
 		shape.Manager, shape.One, shape.OwnRing = core.ManagerPacemaker, rng.IntN(2) == 0, rng.IntN(2) == 0
-		shape.SpareVMs = seed%4 != 1 // not in a cluster of an older version
+		shape.SpareVMs = seed%4 != 1
 	}
-	if seed%5 == 3 && seed%4 != 1 { // not in a cluster of an older version
+	if seed%5 == 3 && seed%4 != 1 {
 		shape.Hosts = 1 + int(seed%4)
 	}
 	if (seed%5 == 0 && seed%4 != 1) || seed%12 == 10 {
@@ -45,7 +45,7 @@ func Draw(seed uint64) Plan {
 	}
 	shape.Mirrored = shape.Guests > 0 && seed%7 < 2
 	shape.Plans = seed%6 == 4 || seed%12 == 11 // without and with Pacemaker
-	shape.PowerOn = seed%11 < 4 && seed%4 != 1 // not in a cluster of an older version
+	shape.PowerOn = seed%11 < 4 && seed%4 != 1
 	shape.WakeOnLAN = seed%18 == 4
 	if shape.Guests > 0 && shape.Plans {
 		shape.Nodes = min(shape.Nodes, 5) // a roll of more nodes with VMs takes long, and shows nothing new

@@ -84,7 +84,7 @@ func newRaft(w *World, spec core.Spec) *raft {
 	}
 	level, policy := w.shape.level(), spec.Fencing
 	if w.shape.Seed%4 == 1 && w.shape.Policy != "strict" && w.shape.Guests == 0 {
-		level = 0 // founded by an older version: see mixedVersions
+		level = core.OldestLevel // founded by the previous release: see mixedVersions
 	}
 	spec.Fencing = policies["default"]
 	found(core.Init{Cluster: "sim", Spec: spec, Level: level})

@@ -148,8 +148,8 @@ var settings = []setting{
 	toggle("hosts-on-ups", "", "With `plans`: the UPS feeds the standalone hosts too, and their firmware does not boot", func(s *Shape) *bool { return &s.HostsOnUPS }),
 	toggle("no-storage-fence", "", "With `guests`: the cluster document has `storage_fence = false`", func(s *Shape) *bool { return &s.NoStorageFence }),
 	{
-		name: "level", args: "N", help: "The cluster has this level, as before `keepone upgrade finalize`. The storage fence needs 17",
-		read:  func(s *Shape, args []string) error { return number(&s.Level, core.LevelStoppedVMs, core.Level, args) },
+		name: "level", args: "N", help: "The cluster has this level, as before `keepone upgrade finalize`",
+		read:  func(s *Shape, args []string) error { return number(&s.Level, core.OldestLevel, core.Level, args) },
 		write: func(s Shape) []string { return given(s.Level > 0, strconv.Itoa(s.Level)) },
 	},
 	{

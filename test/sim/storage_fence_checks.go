@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
@@ -110,7 +109,7 @@ func (c *cloud) checkDestroy(g *simVM, p *vmCopy) {
 }
 
 func (c *cloud) hasStorageFence() bool {
-	return !c.w.shape.NoStorageFence && c.w.shape.level() >= core.LevelStorageFence
+	return !c.w.shape.NoStorageFence
 }
 
 // isLifeless reports whether nothing of a machine can respond, not even a fence device.

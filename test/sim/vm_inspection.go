@@ -8,7 +8,7 @@ import (
 // firstInspection returns what the holder has stored about the VMs before the run begins. The simulator takes a reading of
 // their protection only for a prediction.
 func (c *cloud) firstInspection(state *core.State) []core.Command {
-	if c == nil || state.Level < core.LevelPatience {
+	if c == nil {
 		return nil
 	}
 	var writes opennebula.Writes

@@ -214,10 +214,7 @@ func (c *cloud) founding(state *core.State) (all []core.Command) {
 	if c == nil {
 		return nil
 	}
-	value := opennebula.Setup{Pools: []string{"one"}, StorageFence: state.Level >= core.LevelStorageFence}
-	if state.Level >= core.LevelPatience {
-		value.CrashesSince = time.Unix(0, 0).UTC()
-	}
+	value := opennebula.Setup{Pools: []string{"one"}, StorageFence: true, CrashesSince: time.Unix(0, 0).UTC()}
 	setup, _ := opennebula.Setups.Put(state, string(service(0)), value) // the values can be encoded
 	all = append(all, setup)
 	for _, n := range c.w.hosts {

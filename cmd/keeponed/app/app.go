@@ -146,7 +146,6 @@ func New(o Options) (*App, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start keeponed: %w", err)
 	}
-	id.Proves = a.members.ProvesTokens
 	a.programs = o.Programs
 	if a.programs == "" {
 		own, _ := os.Executable() // it never fails on Linux
@@ -347,6 +346,7 @@ func (a *App) work(ctx context.Context) {
 		func(ctx context.Context) {
 			if a.catchUp(ctx) == nil {
 				close(a.current)
+				a.warnTooOld()
 				a.offers.Manager.Adopt()
 				a.wait.Go(func() { a.logHistory(ctx) })
 				a.wait.Go(func() { a.newCephNotifier().Run(ctx) })

@@ -237,7 +237,7 @@ func (g *guardLink) checkVersion(ctx context.Context, client *guard.Client) erro
 		return err
 	}
 	g.mu.Lock()
-	g.runs = cmp.Or(status.Version, "an earlier version") // the first versions don't report it
+	g.runs = cmp.Or(status.Version, "an earlier version") // the guard of the first release does not report it, and prevents the Finalize
 	g.mu.Unlock()
 	wake(g.app.reportNow)
 	return nil

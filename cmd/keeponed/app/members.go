@@ -108,8 +108,8 @@ func (a *App) followLeaderTime(ctx context.Context) {
 	}
 }
 
-// syncClusterTime advances the cluster time to the leader's. Older versions don't respond. Then the time is late
-// until the next entry.
+// syncClusterTime advances the cluster time to the leader's. Without a response the time is late until the
+// next entry.
 func (a *App) syncClusterTime(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -170,3 +170,10 @@ func (a *App) newLeader() *leader.Leader {
 func (a *App) leads() bool { return a.leader.Leads() }
 
 func (a *App) voters() []core.NodeName { return a.leader.Voters() }
+
+// warnTooOld logs why this daemon commits nothing in a cluster that is too old, and what to do.
+func (a *App) warnTooOld() {
+	if state := a.replica.State(); state.IsTooOld() {
+		a.log.Error("the cluster is too old for this version", "level", state.Level, "err", core.ErrTooOld)
+	}
+}

@@ -149,11 +149,7 @@ func (a *App) serveReport(_ context.Context, peer core.NodeName, body json.RawMe
 	if err := format1.Unmarshal(body, &r); err != nil {
 		return nil, err
 	}
-	reported := collect.Reported{Own: r.Own, Probes: r.Probes}
-	if !r.Wall.IsZero() { // older versions don't send it
-		ahead := time.Until(r.Wall)
-		reported.ClockAhead = &ahead
-	}
+	reported := collect.Reported{Own: r.Own, Probes: r.Probes, ClockAhead: time.Until(r.Wall)}
 	a.status.Members.Set(peer, reported, boottime.Now())
 	a.observer.Reported(peer, boottime.Now(), r.Report)
 	return a.offers.Manager.Judge(peer), nil

@@ -130,9 +130,6 @@ func (k *keeper) save() error {
 
 // nextChange is the table.Change that adds a pin of this node, or removes one whose device has left the cluster document.
 func (k *keeper) nextChange(state *core.State) (core.Command, error) {
-	if !state.HasTables() {
-		return nil, nil
-	}
 	devices, rows := machinesByDevice(state), pinTable.All(state)
 	for name, pinned := range k.pins.All() {
 		if _, has := rows[name]; !has && devices[name] != nil {
@@ -168,9 +165,6 @@ func (k *keeper) addChanged(own *api.Own) {
 
 // accept replaces a pin by the certificate that an operator was shown.
 func (k *keeper) accept(ctx context.Context, c requests.Caller, ask api.ChangedCertificate, _ func(any) error) (struct{}, error) {
-	if err := k.CheckLevel(core.SetRow{}); err != nil {
-		return struct{}{}, err
-	}
 	accepted := fenceagent.Certificate{Fingerprint: ask.Fingerprint, PublicKey: ask.PublicKey}
 	return struct{}{}, k.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		row, has := pinTable.Get(state, ask.Device)

@@ -109,14 +109,31 @@ type Offers struct {
 	Impact func(context.Context, core.State, core.NodeName) core.Impact
 }
 
-// WhenCurrent adds loops that start once State contains everything that was committed before this daemon started.
+// WhenCurrent adds loops that start once State contains everything that was committed before this daemon started,
+// and the cluster is not too old for this version.
 func (d *Daemon) WhenCurrent(loops ...func(context.Context)) {
 	for _, loop := range loops {
 		d.Loops = append(d.Loops, func(ctx context.Context) {
-			if _, err := clock.Wait(ctx, clock.Ever, d.Requests.Current); err == nil {
+			if d.awaitUsableState(ctx) == nil {
 				loop(ctx)
 			}
 		})
+	}
+}
+
+// awaitUsableState returns an error only if ctx is cancelled.
+func (d *Daemon) awaitUsableState(ctx context.Context) error {
+	if _, err := clock.Wait(ctx, clock.Ever, d.Requests.Current); err != nil {
+		return err
+	}
+	for {
+		state, changed := d.Requests.Cluster.Watch()
+		if !state.IsTooOld() {
+			return nil
+		}
+		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+			return err
+		}
 	}
 }
 

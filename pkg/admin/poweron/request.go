@@ -72,9 +72,6 @@ func (p operatorSwitch) powerOn(ctx context.Context, c requests.Caller, ask api.
 // record adds the order to the history.
 func (p operatorSwitch) record(ctx context.Context, name core.NodeName, by string) error {
 	event := core.PowerOnEvent(name, by)
-	if err := p.server.CheckLevel(event); err != nil {
-		return err
-	}
 	ctx, cancel := clock.WithTimeout(ctx, requests.EventTimeout)
 	defer cancel()
 	return p.server.Commit(ctx, event)

@@ -73,15 +73,3 @@ func (s *Server) IsCurrent() bool {
 		return false
 	}
 }
-
-// CheckLevel returns an error if c may not be committed because some nodes have an older version,
-// or because this node can't know that yet.
-func (s *Server) CheckLevel(c core.Command) error {
-	switch {
-	case s.Cluster.State().Level >= core.LevelOf(c):
-		return nil
-	case !s.IsCurrent():
-		return &rpc.Error{Code: rpc.CodeNoQuorum, Message: rpc.ErrNoLeader.Error()}
-	}
-	return rpc.Refuse("%v", core.ErrLevel)
-}

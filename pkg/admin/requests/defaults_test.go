@@ -47,7 +47,7 @@ func TestNewDefaultsBeginAtTheFinalization(t *testing.T) {
 		}
 		return d.command
 	}
-	before, err := apply(core.State{}, core.Init{Cluster: "c", Document: core.Document{Text: twoServices}, Spec: former, Level: core.LevelPatience})
+	before, err := apply(core.State{}, core.Init{Cluster: "c", Document: core.Document{Text: twoServices}, Spec: former, Level: core.OldestLevel})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -101,9 +101,6 @@ func (s *Server) readDocument(ask api.Config, growing bool) (newDocument, error)
 		return newDocument{}, rpc.Refuse("%v", err)
 	}
 	text, err := config.SealPasswords(ask.Text, s.Keys.Seal)
-	if state := s.Cluster.State(); err == nil && state.SealsPlaces() {
-		text, err = config.SealAddresses(text, s.Keys.Seal)
-	}
 	if err != nil {
 		return newDocument{}, rpc.Refuse("seal passwords: %v", err)
 	}

@@ -102,7 +102,7 @@ func TestLargestDocumentIsStored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		entry, err := wire.EncodeEntry(core.Entry{Wall: time.Now(), By: "n1", Command: d.command}, core.Level)
+		entry, err := wire.EncodeEntry(core.Entry{Wall: time.Now(), By: "n1", Command: d.command})
 		if err != nil || len(entry) < wire.MaxEntry/2 {
 			t.Errorf("%q %d times: an entry of %d bytes, %v", filler, refusedAt, len(entry), err)
 		}
@@ -156,14 +156,10 @@ to = "restic:rest:https://keepone:hunter2@nas:8000/one"
 password_file = "/etc/keepone/restic"
 `
 
-// TestApplySealsAddresses: a password in an address stays as it is until every member decrypts it. A
-// document with one is valid in both cases.
 func TestApplySealsAddresses(t *testing.T) {
-	for level, sealed := range map[int]bool{13: false, core.Level: true} {
-		s := &Server{Cluster: &requeststest.OneMember{Has: core.State{Level: level}}, Keys: anyKey{}}
-		d, err := s.readDocument(api.Config{Text: resticDocument, File: "c.toml"}, false)
-		if err != nil || strings.Contains(d.command.Document.Text, "hunter2") == sealed || core.LevelOf(d.command) > level {
-			t.Errorf("level %d: %v, document\n%s", level, err, d.command.Document.Text)
-		}
+	s := &Server{Cluster: &requeststest.OneMember{Has: core.State{Level: core.Level}}, Keys: anyKey{}}
+	d, err := s.readDocument(api.Config{Text: resticDocument, File: "c.toml"}, false)
+	if err != nil || strings.Contains(d.command.Document.Text, "hunter2") {
+		t.Errorf("%v, document\n%s", err, d.command.Document.Text)
 	}
 }

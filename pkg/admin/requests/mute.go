@@ -19,9 +19,6 @@ const longestMute = 30 * 24 * time.Hour
 
 // Mute mutes or unmutes a card of the status.
 func (s *Server) Mute(ctx context.Context, c Caller, ask api.Mute, _ func(any) error) (api.Answer, error) {
-	if err := s.CheckLevel(core.SetRow{}); err != nil {
-		return api.Answer{}, err
-	}
 	by := c.Name + " on " + string(s.Node)
 	if ask.For == 0 {
 		return s.unmute(ctx, ask.ID, by)

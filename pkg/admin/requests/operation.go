@@ -25,8 +25,7 @@ type Operation struct {
 }
 
 // Begin returns an operation that is recorded in State until its End is called. It returns an error if another
-// operation excludes this one, see core.OperationKind. within is the enclosing operation. If the cluster's level is
-// too low to record operations, only activities that State shows anyway can exclude it.
+// operation excludes this one, see core.OperationKind. within is the enclosing operation.
 func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, service core.ServiceName, within string) (Operation, error) {
 	for began := clock.Now(ctx); ; {
 		state := s.Cluster.State()
@@ -42,9 +41,6 @@ func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, 
 		}
 	}
 	order := core.BeginOperation{OperationKind: kind, Service: service, Node: s.Node, By: by, Within: within}
-	if s.Cluster.State().Level < core.LevelOf(order) {
-		return Operation{End: func() {}}, nil
-	}
 	order.Token = s.Token()
 	if err := s.Commit(ctx, order); err != nil {
 		return Operation{}, err

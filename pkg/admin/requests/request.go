@@ -111,8 +111,8 @@ func (r Request) CommitAndFollow(ctx context.Context) (api.Answer, error) {
 // Commit adds the request to State. The leader carries it out.
 func (r Request) Commit(ctx context.Context, kind core.RequestKind) error {
 	add := r.command(kind)
-	// This node's State may be behind, so the leader compares again. Older members don't know this field.
-	if state := r.Server.Cluster.State(); state.HasTables() && (r.Shown.Holder != "" || r.Shown.Epoch != 0) {
+	// This node's State may be behind, so the leader compares again.
+	if state := r.Server.Cluster.State(); r.Shown.Holder != "" || r.Shown.Epoch != 0 {
 		if err := CheckShown(state, r.Request); err != nil {
 			return err
 		}

@@ -131,13 +131,12 @@ func TestReadersChangeNothing(t *testing.T) {
 	}
 }
 
-// TestStartWithoutLeader: a daemon that finds no leader does not ask for `keepone upgrade finalize`. The
-// wait is limited.
+// TestStartWithoutLeader: a daemon that finds no leader waits for a current State only once, and not for long.
 func TestStartWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Server{Node: "n1", Cluster: &requeststest.OneMember{}, Started: time.Now(), Current: make(chan struct{})}
 		Handle(s, "new", rpc.AccessChange, func(context.Context, Caller, struct{}, func(any) error) (struct{}, error) {
-			return struct{}{}, s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback})
+			return struct{}{}, &rpc.Error{Code: rpc.CodeNoQuorum}
 		})
 		for range 2 {
 			if _, err := s.Serve(t.Context(), Caller{Access: rpc.AccessChange}, "new", []byte("{}"), nil); rpc.CodeOf(err) != rpc.CodeNoQuorum {

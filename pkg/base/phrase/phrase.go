@@ -1,5 +1,4 @@
-// Package phrase formats counts, lists and durations for messages. Some of its results are stored in the history, where
-// older members read them, so do not change their form.
+// Package phrase formats counts, lists and durations for messages.
 package phrase
 
 import (

@@ -16,18 +16,8 @@ import (
 // tokenTimeout is how long this node waits for a token that another member has just made.
 const tokenTimeout = 2 * time.Second
 
-// ProvesTokens returns whether every member can prove to a new node that it knows the node's token.
-// All can from level 8 on.
-func (m *Members) ProvesTokens() bool {
-	state := m.state()
-	return state.HasCertificateKeys()
-}
-
 // PublicKeys returns this node's keys for core.Join.
 func (m *Members) PublicKeys() []byte {
-	if !m.ProvesTokens() {
-		return m.cfg.Identity.Public() // an older version began to create the cluster
-	}
 	return core.PublicKeys(m.cfg.Identity.Public(), m.cfg.Identity.Key())
 }
 
@@ -96,11 +86,8 @@ func (m *Members) Redeem(ctx context.Context, req pki.JoinRequest, secretHash st
 		return pki.Welcome{}, err
 	}
 	join := core.Join{
-		Node: req.Name, Incarnation: req.Incarnation, PublicKey: req.PublicKey, TokenID: req.TokenID, TokenHash: secretHash,
-		Level: min(req.Level, state.Level),
-	}
-	if state.HasCertificateKeys() {
-		join.PublicKey = core.PublicKeys(req.PublicKey, req.Key)
+		Node: req.Name, Incarnation: req.Incarnation, PublicKey: core.PublicKeys(req.PublicKey, req.Key),
+		TokenID: req.TokenID, TokenHash: secretHash, Level: min(req.Level, state.Level),
 	}
 	commit := m.cfg.Commit
 	if req.Node != nil && state.Spec.Node(req.Name) == nil {
@@ -139,7 +126,7 @@ func (m *Members) welcome(ctx context.Context, req pki.JoinRequest) (pki.Welcome
 // reach it on all of them.
 func sameLinks(state core.State, req pki.JoinRequest) error {
 	spec := state.Spec.Node(req.Name)
-	if spec == nil || len(req.Links) == 0 || slices.Equal(spec.Links, req.Links) { // older versions send no links
+	if spec == nil || len(req.Links) == 0 || slices.Equal(spec.Links, req.Links) { // a node may leave its links to the document
 		return nil
 	}
 	return rpc.Refuse("the cluster document has the links %s for %s, and the node itself uses %s: correct the one that is wrong",

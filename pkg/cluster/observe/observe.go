@@ -161,7 +161,7 @@ func (o *Observer) noteOverdue(now boottime.Time, t core.Timing) bool {
 func (o *Observer) Up(boot, now boottime.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return max(now.Sub(max(boot, o.unheardUntil)), 1) // 0 is what older versions report
+	return max(now.Sub(max(boot, o.unheardUntil)), 1) // version 0.5.0 takes 0 for a long time
 }
 
 // accepts returns whether a heartbeat of this boot counts, and remembers the boot that it replaces.

@@ -96,7 +96,7 @@ type Introduction struct {
 	Members []core.NodeName // the others of Spec have not joined
 	Ports   Ports
 	Ceph    Ceph
-	Wall    time.Time `json:",omitzero"` // clock of the member that responds; zero: an older version
+	Wall    time.Time `json:",omitzero"` // clock of the member that responds
 
 	Clock core.ClockOffset `json:"-"` // of the new node, which measures it
 }

@@ -15,7 +15,6 @@ func TestParseInvitation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id.Proves = func() bool { return true }
 	want := Invitation{
 		Members: []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::1")}, Port: 7480, Token: id.NewToken(),
 	}

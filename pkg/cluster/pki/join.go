@@ -28,22 +28,15 @@ type Token struct {
 	Fingerprint string // of the CA
 }
 
-// proven at the end of a secret says that the cluster must prove itself before it gets the secret.
-// See ProveCluster. Random secrets do not contain this character.
+// proven at the end of a secret tells a new node of version 0.5.0 that the cluster must prove itself before it gets the
+// secret. This version always requires that, see ProveCluster.
 const proven = "1"
 
 // NewToken returns a random token. Its ID and Hash must be committed, with an expiry in cluster
 // time, and String is shown once.
 func (id *Identity) NewToken() Token {
-	t := Token{ID: rand.Text()[:10], Secret: rand.Text(), Fingerprint: fingerprint(id.ca)}
-	if id.Proves != nil && id.Proves() {
-		t.Secret += proven
-	}
-	return t
+	return Token{ID: rand.Text()[:10], Secret: rand.Text() + proven, Fingerprint: fingerprint(id.ca)}
 }
-
-// Proven reports whether the new node must get a proof before it sends the secret.
-func (t Token) Proven() bool { return strings.HasSuffix(t.Secret, proven) }
 
 // ParseToken reads the result of String.
 func ParseToken(text string) (Token, error) {
@@ -107,7 +100,7 @@ type Welcome struct {
 type JoinAnswer struct {
 	CA, Certificate []byte // DER
 	CAKey, SealKey  []byte
-	Members         json.RawMessage // Welcome; an older version sends an empty object
+	Members         json.RawMessage // Welcome
 	Vouchers        [][]byte        `json:",omitempty"` // DER, see Peer
 }
 
@@ -202,9 +195,6 @@ func NewNewcomer(dataDir string, name core.NodeName, token Token) (*Newcomer, er
 		token: token, key: key, hb: hb,
 	}, nil
 }
-
-// Greets reports whether the cluster must prove itself before it gets the token's secret.
-func (n *Newcomer) Greets() bool { return n.token.Proven() }
 
 // ClientConfig is for the connection on which the new node joins. It accepts any member of the
 // cluster whose CA the token names, and no other server, so that no other server gets the secret.

@@ -62,10 +62,6 @@ type Identity struct {
 	Name        core.NodeName
 	Incarnation string // random, created at init or join: a node with an empty disk joins as a new one
 
-	// Proves reports whether every member can prove to a new node that it knows the node's token.
-	// It must be set before use; nil: no.
-	Proves func() bool
-
 	cert  tls.Certificate
 	ca    *x509.Certificate
 	caKey ed25519.PrivateKey

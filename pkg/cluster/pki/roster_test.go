@@ -199,13 +199,12 @@ func TestProveKey(t *testing.T) {
 // connection.
 func TestProveCluster(t *testing.T) {
 	a, _ := newCA(t, "a")
-	a.Proves = func() bool { return true }
 	token := a.NewToken()
 	n, err := NewNewcomer(t.TempDir(), "b", token)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if parsed, err := ParseToken(token.String()); err != nil || !parsed.Proven() || !n.Greets() {
+	if parsed, err := ParseToken(token.String()); err != nil || parsed != token {
 		t.Errorf("%+v, %v", parsed, err)
 	}
 	var connections []tls.ConnectionState

@@ -56,6 +56,12 @@ var names = []core.NodeName{"a", "b", "c", "d", "e", "f", "g"}
 // run starts n nodes as one cluster, calls f, stops everything and waits for all timers.
 func run(t *testing.T, n int, f func(*testing.T, *cluster)) {
 	t.Helper()
+	runAt(t, n, core.Level, f)
+}
+
+// runAt is run for a cluster that is founded at a level.
+func runAt(t *testing.T, n, level int, f func(*testing.T, *cluster)) {
+	t.Helper()
 	ids := identities(t, n)
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, net: rpctest.New(), nodes: map[core.NodeName]*member{}, ids: ids, begin: time.Now()}
@@ -72,7 +78,7 @@ func run(t *testing.T, n int, f func(*testing.T, *cluster)) {
 		}
 		first := c.nodes["a"]
 		spec := core.Spec{Nodes: []core.NodeSpec{{Name: "a"}}, Timing: core.Timing{Lease: 3 * time.Second}}
-		if err := first.Bootstrap(t.Context(), core.Init{Cluster: "test", Spec: spec}); err != nil {
+		if err := first.Bootstrap(t.Context(), core.Init{Cluster: "test", Spec: spec, Level: level}); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range names[:n] {

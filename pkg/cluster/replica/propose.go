@@ -38,7 +38,7 @@ const (
 //
 // Unknown: it may still be applied. The error wraps ErrUnknown.
 func (r *Replica) Propose(ctx context.Context, c core.Command) (core.Outcome, error) {
-	c = core.ForLevel(core.TruncateTexts(c), r.State().Level)
+	c = core.WithFacts(core.TruncateTexts(c))
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, proposeTimeout)
@@ -75,8 +75,27 @@ func (r *Replica) proposeOnce(ctx context.Context, c core.Command) (core.Outcome
 	case r.opts.Self:
 		return r.commit(ctx, r.opts.Self, c)
 	default:
+		if err := r.checkTooOld(c); err != nil {
+			return core.Refused, 0, err
+		}
 		return r.forward(ctx, leader, c)
 	}
+}
+
+// checkTooOld returns an error if the cluster is too old for a command. The leader of such a cluster may run a version
+// that does not check that.
+func (r *Replica) checkTooOld(c core.Command) error {
+	committed := r.raft.CommitIndex()
+	isCurrent := committed > 0 && r.Applied() >= committed
+	state := r.State()
+	err := core.CheckProposal(&state, c)
+	switch {
+	case !errors.Is(err, core.ErrTooOld):
+		return nil
+	case !isCurrent: // State may be that of an old snapshot
+		return rpc.ErrNoLeader
+	}
+	return fmt.Errorf("propose %s: %w: %w", c.Kind(), ErrRefused, err)
 }
 
 // commit proposes the command on the leader.
@@ -85,9 +104,7 @@ func (r *Replica) commit(ctx context.Context, by core.NodeName, c core.Command) 
 		return core.Refused, 0, ErrNotLeader // it did not reach the log
 	}
 	r.prepareWrite(ctx)
-	// The level is that of committed entries, and never falls. So no entry of a new format comes
-	// before its Finalize, at which an older version halts. One of the old format may follow it.
-	data, err := wire.EncodeEntry(core.Entry{At: r.Now(), Wall: time.Now(), By: by, Command: c}, r.State().Level)
+	data, err := wire.EncodeEntry(core.Entry{At: r.Now(), Wall: time.Now(), By: by, Command: c})
 	if err != nil {
 		return core.Refused, 0, fmt.Errorf("propose %s: %w: %w", c.Kind(), ErrRefused, err)
 	}
@@ -164,8 +181,8 @@ type proposalAnswer struct {
 	Index     uint64       `json:"index,omitempty"`
 	NotLeader bool         `json:"notLeader,omitempty"`
 	Reason    string       `json:"reason,omitempty"` // the text of the leader's error
-	// Refusal is set if Outcome is Refused and NotLeader is false. Older versions never send it.
-	Refusal *refusal `json:"refusal,omitempty"`
+	// Refusal is set if Outcome is Refused and NotLeader is false.
+	Refusal refusal `json:"refusal"`
 }
 
 // forward proposes the command through the leader.
@@ -233,8 +250,7 @@ func (r *Replica) HandlePropose(ctx context.Context, peer core.NodeName, body js
 	if !r.Leads() {
 		return proposalAnswer{Outcome: core.Refused, NotLeader: true}, nil
 	}
-	// an older version does not truncate its texts
-	outcome, index, err := r.commit(ctx, peer, core.TruncateTexts(c))
+	outcome, index, err := r.commit(ctx, peer, c)
 	answer := proposalAnswer{Outcome: outcome, Index: index, NotLeader: errors.Is(err, ErrNotLeader)}
 	if outcome == core.Refused && !answer.NotLeader {
 		return refusedAnswer(err), nil

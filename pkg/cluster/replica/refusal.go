@@ -21,11 +21,9 @@ var refusalCauses = []struct {
 	code string
 	err  error
 }{
-	{causeStale, core.ErrStale},
+	{"stale", core.ErrStale},
 	{"level", core.ErrLevel},
 }
-
-const causeStale = "stale"
 
 // refusedAnswer returns the leader's response for a command that it refused with err.
 func refusedAnswer(err error) proposalAnswer {
@@ -38,15 +36,12 @@ func refusedAnswer(err error) proposalAnswer {
 	if refused, ok := errors.AsType[*core.ApplyError](err); ok {
 		facts.CoreReason = refused.Err.Error()
 	}
-	return proposalAnswer{Outcome: core.Refused, Reason: err.Error(), Refusal: &facts}
+	return proposalAnswer{Outcome: core.Refused, Reason: err.Error(), Refusal: facts}
 }
 
 // refusedBy returns the follower's error for a command that the leader refused.
 func refusedBy(leader core.NodeName, c core.Command, answer proposalAnswer) error {
 	facts := answer.Refusal
-	if facts == nil {
-		facts = parseLegacyRefusal(answer.Reason)
-	}
 	var cause error
 	for _, known := range refusalCauses {
 		if known.code == facts.Cause {

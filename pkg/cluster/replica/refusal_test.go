@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
@@ -32,7 +31,7 @@ func TestRefusalIsTypedOnEveryMember(t *testing.T) {
 
 // TestRefusalDoesNotDependOnWording sends errors whose texts contradict their types.
 func TestRefusalDoesNotDependOnWording(t *testing.T) {
-	const misleading = "apply it again: " + legacyStaleSuffix
+	const misleading = "apply it again: stale: the grant, fence or version has changed meanwhile"
 	for _, c := range []struct {
 		name       string
 		onLeader   error
@@ -53,7 +52,7 @@ func TestRefusalDoesNotDependOnWording(t *testing.T) {
 	}
 }
 
-// TestRefusalFormats pins the responses of older leaders and of this version.
+// TestRefusalFormats pins the responses that the previous release sends and reads.
 func TestRefusalFormats(t *testing.T) {
 	for _, c := range []struct {
 		name       string
@@ -62,20 +61,8 @@ func TestRefusalFormats(t *testing.T) {
 		wantReason string
 	}{
 		{
-			name: "older leader, stale",
-			body: `{"outcome":2,"reason":"propose SetRow: refused: apply SetRow: row \"k\" of table t has changed: ` +
-				`stale: the grant, fence or version has changed meanwhile"}`,
-			wantCause:  core.ErrStale,
-			wantReason: `row "k" of table t has changed: stale: the grant, fence or version has changed meanwhile`,
-		},
-		{
-			name:       "older leader, another reason of core",
-			body:       `{"outcome":2,"reason":"propose AddRequest: refused: apply AddRequest: maintenance mode is off: refused"}`,
-			wantReason: "maintenance mode is off",
-		},
-		{
-			name:       "older leader, not authorized",
-			body:       `{"outcome":2,"reason":"b reports for c: refused"}`,
+			name:       "not authorized",
+			body:       `{"outcome":2,"reason":"b reports for c: refused","refusal":{}}`,
 			wantReason: "refused by a: b reports for c",
 		},
 		{
@@ -97,16 +84,6 @@ func TestRefusalFormats(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) { checkRefusal(t, c.body, c.wantCause, c.wantReason) })
-	}
-}
-
-// TestOlderFollowersParseRefusals fails if core's errors are reworded in a way that older members do not understand.
-// They would stop retrying a stale change of a table during a rolling upgrade.
-func TestOlderFollowersParseRefusals(t *testing.T) {
-	_, err := core.Apply(core.State{}, core.Entry{Command: staleCommand})
-	answer := refusedAnswer(fmt.Errorf("propose Configure: %w: %w", ErrRefused, err))
-	if got := parseLegacyRefusal(answer.Reason); *got != *answer.Refusal || got.Cause != causeStale {
-		t.Errorf("an older follower reads %q as %+v, want %+v", answer.Reason, *got, *answer.Refusal)
 	}
 }
 

@@ -3,14 +3,12 @@ package replica
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -32,8 +30,7 @@ type diskProbe struct {
 	Took    time.Duration
 }
 
-// HandleProbeDisk serves MethodProbeDisk: it measures one write to this node's log. It never returns an error, because the
-// leader takes a refusal for the response of an older version.
+// HandleProbeDisk serves MethodProbeDisk: it measures one write to this node's log.
 func (r *Replica) HandleProbeDisk(ctx context.Context, _ core.NodeName, _ json.RawMessage) (any, error) {
 	if !r.probing.CompareAndSwap(false, true) {
 		return diskProbe{}, nil // the previous probe still waits for the disk
@@ -117,14 +114,9 @@ func (r *Replica) othersCanElectWithin(ctx context.Context, limit time.Duration)
 	return false
 }
 
-// writesWithin reports whether another member finishes a write in that time. An older version refuses the probe. It counts as
-// fast, so that a leader whose disk hangs is also replaced during an upgrade.
+// writesWithin reports whether another member finishes a write in that time.
 func (r *Replica) writesWithin(ctx context.Context, member core.NodeName, limit time.Duration) bool {
 	var probe diskProbe
 	err := r.opts.Caller.Call(ctx, member, MethodProbeDisk, struct{}{}, &probe)
-	var refusal *rpc.Error
-	if errors.As(err, &refusal) && refusal.Code == rpc.CodeRefused {
-		return true
-	}
 	return err == nil && probe.Written && probe.Took <= limit
 }

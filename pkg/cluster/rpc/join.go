@@ -36,11 +36,10 @@ type Greet func(ctx context.Context, req pki.JoinRequest) (hash string, links []
 // that it sent.
 type Introduce func(ctx context.Context, req pki.JoinRequest, hash string) (*pki.Introduction, error)
 
-// greeting is the first message of a new node whose token requires a proof. It reveals the secret
-// only to members.
+// greeting is the first message of a new node. It reveals the secret only to members.
 type greeting struct {
 	pki.JoinRequest      // without the secret
-	Greets          bool // false: the whole request of an older version
+	Greets          bool // always true. Version 0.5.0 takes a message without it for the whole request
 	Asks            bool `json:",omitempty"` // for an Introduction, and does not join yet
 }
 
@@ -101,7 +100,7 @@ func ServeJoin(mux *Mux, id *pki.Identity, greet Greet, introduce Introduce, red
 	})
 }
 
-// receiveJoin reads the request, after a greeting if there is one. It returns nil if the greeting
+// receiveJoin reads the request, after the greeting. It returns nil if the greeting
 // was refused. asks is set if the node wants an Introduction and does not join yet.
 func receiveJoin(ctx context.Context, conn net.Conn, greet Greet, refused func(core.NodeName, error) *Error,
 ) (req *pki.JoinRequest, asks bool, err error) {
@@ -111,7 +110,7 @@ func receiveJoin(ctx context.Context, conn net.Conn, greet Greet, refused func(c
 		return nil, false, err
 	}
 	if !first.Greets {
-		return &first.JoinRequest, false, nil
+		return nil, false, errors.New("the node sent no greeting: install the cluster's version of keepone there")
 	}
 	if !first.Asks {
 		if err := pki.CheckName(first.Name); err != nil {
@@ -184,7 +183,7 @@ func dialCluster(ctx context.Context, n *pki.Newcomer, asks bool, addrs []netip.
 		return nil, addr, err
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
-	if secure, ok := conn.(*tls.Conn); ok && n.Greets() {
+	if secure, ok := conn.(*tls.Conn); ok {
 		if err := greetCluster(secure, addr, n, asks); err != nil {
 			conn.Close()
 			return nil, addr, err
@@ -220,9 +219,7 @@ func AskCluster(ctx context.Context, token pki.Token, name core.NodeName, addrs 
 	case reply.Introduction == nil:
 		return pki.Introduction{}, fmt.Errorf("query cluster: %s sent an empty response", addr)
 	}
-	if about := reply.Introduction; !about.Wall.IsZero() {
-		about.Clock = core.CompareClocks(asked, time.Now(), about.Wall)
-	}
+	reply.Introduction.Clock = core.CompareClocks(asked, time.Now(), reply.Introduction.Wall)
 	return *reply.Introduction, nil
 }
 

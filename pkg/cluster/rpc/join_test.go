@@ -25,7 +25,6 @@ func TestJoinWantsAMember(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id.Proves = func() bool { return true }
 	token, links := id.NewToken(), []netip.Addr{link("b", 0).Addr()}
 	for name, row := range map[string]struct {
 		knows  string // the hash in the server's State
@@ -86,7 +85,6 @@ func TestAskCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id.Proves = func() bool { return true }
 	token := id.NewToken()
 	for name, row := range map[string]struct {
 		knows string // the hash in the server's State

@@ -100,7 +100,7 @@ type line struct {
 type localRequest struct {
 	Method string          `json:"method"`
 	Body   json.RawMessage `json:"body,omitempty"`
-	// SudoUser is the user who has become root to send the request. Older daemons ignore it.
+	// SudoUser is the user who has become root to send the request.
 	SudoUser string `json:"sudoUser,omitempty"`
 }
 

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -43,10 +44,7 @@ func TestFirstEntries(t *testing.T) {
 			t.Errorf("%v\n%s", err, line)
 			continue
 		}
-		again, err := EncodeEntry(e, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		again := inFormat1(t, e)
 		if d := differs("entry", tree(t, line[1:]), tree(t, again[1:]), nil); d != "" || again[0] != line[0] {
 			t.Errorf("%s: %s", e.Kind(), d)
 		}
@@ -72,7 +70,7 @@ func TestReleasedFiles(t *testing.T) {
 	const level14, level15 = "testdata/format1/level14/", "testdata/format2/"
 	entries1, entries2, forwarded := lines(t, level14+"entries"), lines(t, level15+"entries"), lines(t, level14+"forwarded")
 	for i := range entries1 {
-		e1, e2 := sameEntry(t, entries1[i], 14), sameEntry(t, entries2[i], 15)
+		e1, e2 := sameEntry(t, entries1[i]), sameEntry(t, entries2[i])
 		if !reflect.DeepEqual(e1, e2) {
 			t.Errorf("format 1 has %+v\nformat 2 has %+v", e1, e2)
 		}
@@ -84,7 +82,7 @@ func TestReleasedFiles(t *testing.T) {
 		}
 	}
 	for _, line := range entries2[len(entries1):] { // commands of level 15
-		sameEntry(t, line, 15)
+		sameEntry(t, line)
 	}
 	s1, s2 := sameState(t, level14+"snapshot"), sameState(t, level15+"snapshot")
 	if s1.Level = 15; !reflect.DeepEqual(s1, s2) {
@@ -99,19 +97,6 @@ func lines(t *testing.T, file string) [][]byte {
 		t.Fatal(err)
 	}
 	return bytes.Split(bytes.TrimSuffix(text, []byte("\n")), []byte("\n"))
-}
-
-// sameEntry decodes an entry, and checks that a cluster of the level encodes it to the same bytes.
-func sameEntry(t *testing.T, data []byte, level int) core.Entry {
-	t.Helper()
-	e, err := DecodeEntry(data)
-	if err != nil {
-		t.Fatalf("%v\n%s", err, data)
-	}
-	if again, err := EncodeEntry(e, level); err != nil || !bytes.Equal(again, data) {
-		t.Errorf("%v\nis  %q\nwas %q", err, again, data)
-	}
-	return e
 }
 
 // sameState decodes a snapshot, and checks that it is encoded to the same bytes.
@@ -277,4 +262,45 @@ func TestTablesOfLevel15(t *testing.T) {
 	if want := sameState(t, "testdata/format2/tables"); !reflect.DeepEqual(got.Tables, want.Tables) || got.TablesVersion != want.TablesVersion {
 		t.Errorf("is  %+v\nwas %+v", got.Tables, want.Tables)
 	}
+}
+
+// sameEntry decodes an entry, and checks that it is encoded to the same bytes in its format.
+func sameEntry(t *testing.T, data []byte) core.Entry {
+	t.Helper()
+	e, err := DecodeEntry(data)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, data)
+	}
+	again, err := EncodeEntry(e)
+	if version(data[0]) == version1 {
+		again = inFormat1(t, e)
+	}
+	if err != nil || !bytes.Equal(again, data) {
+		t.Errorf("%v\nis  %q\nwas %q", err, again, data)
+	}
+	return e
+}
+
+// inFormat1 encodes an entry as the releases below level 15 did.
+func inFormat1(t testing.TB, e core.Entry) []byte {
+	t.Helper()
+	body, err := version1.encode(e.Command)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := json.Marshal(entry{format1.Kind(e.Kind()), e.At, e.Wall, e.By, body})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return append([]byte{byte(version1)}, text...)
+}
+
+// inEachFormat returns an entry in format 1 and in format 2.
+func inEachFormat(t testing.TB, e core.Entry) [][]byte {
+	t.Helper()
+	data, err := EncodeEntry(e)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return [][]byte{inFormat1(t, e), data}
 }

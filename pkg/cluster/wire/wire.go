@@ -3,7 +3,7 @@
 // another State than the others.
 //
 // Format 2 has the Go names of commands and fields. Format 1 has the names in package format1. Both
-// are read at any level. The cluster's level decides which one is written.
+// are read at any level. Entries are written in format 2, and a snapshot in the format of its level.
 package wire
 
 import (
@@ -34,7 +34,8 @@ const (
 	version2 version = 2
 )
 
-// versionAt returns the format that every member of a cluster of that level reads.
+// versionAt returns the format of a snapshot. Until the Finalize, the node can return to the version that has written
+// the previous one.
 func versionAt(level int) version {
 	if level < core.LevelFormat2 {
 		return version1
@@ -43,13 +44,6 @@ func versionAt(level int) version {
 }
 
 func (v version) known() bool { return v == version1 || v == version2 }
-
-func (v version) kind(c core.Command) string {
-	if v == version1 {
-		return format1.Kind(c.Kind())
-	}
-	return c.Kind()
-}
 
 // newCommand returns an empty command for a kind of this format, or false if there is none.
 func (v version) newCommand(kind string) (core.Command, bool) {
@@ -96,25 +90,23 @@ type command struct {
 	Body json.RawMessage `json:"body"`
 }
 
-// EncodeEntry returns the entry as a version byte and JSON, for a cluster of that level. The wall
-// clock is stored in UTC.
-func EncodeEntry(e core.Entry, level int) ([]byte, error) {
+// EncodeEntry returns the entry as a version byte and JSON. The wall clock is stored in UTC.
+func EncodeEntry(e core.Entry) ([]byte, error) {
 	if e.Command == nil {
 		return nil, fmt.Errorf("encode entry: no command: %w", ErrMalformed)
 	}
-	v := versionAt(level)
-	body, err := v.encode(e.Command)
+	body, err := json.Marshal(e.Command)
 	if err != nil {
 		return nil, fmt.Errorf("encode entry %s: %w", e.Kind(), err)
 	}
-	out, err := json.Marshal(entry{v.kind(e.Command), e.At, e.Wall.UTC().Round(0), e.By, body})
+	out, err := json.Marshal(entry{e.Kind(), e.At, e.Wall.UTC().Round(0), e.By, body})
 	if err != nil {
 		return nil, fmt.Errorf("encode entry %s: %w", e.Kind(), err)
 	}
 	if len(out)+1 > MaxEntry {
 		return nil, fmt.Errorf("encode entry %s of %d bytes: %w", e.Kind(), len(out), ErrTooLarge)
 	}
-	return append([]byte{byte(v)}, out...), nil
+	return append([]byte{byte(version2)}, out...), nil
 }
 
 // DecodeEntry returns the entry that EncodeEntry encoded. It never panics. Each error wraps one of
@@ -140,7 +132,7 @@ func DecodeEntry(b []byte) (core.Entry, error) {
 }
 
 // EncodeCommand returns the command as JSON, to forward a proposal to the leader. Like each message
-// between nodes it has format 1. The leader chooses the format of the entry.
+// between nodes it has format 1.
 func EncodeCommand(c core.Command) (json.RawMessage, error) {
 	if c == nil {
 		return nil, fmt.Errorf("encode command: none: %w", ErrMalformed)
@@ -149,7 +141,7 @@ func EncodeCommand(c core.Command) (json.RawMessage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode command %s: %w", c.Kind(), err)
 	}
-	out, err := json.Marshal(command{version1.kind(c), body})
+	out, err := json.Marshal(command{format1.Kind(c.Kind()), body})
 	if err != nil {
 		return nil, fmt.Errorf("encode command %s: %w", c.Kind(), err)
 	}

@@ -27,11 +27,7 @@ func TestEntryRoundTrip(t *testing.T) {
 		fill(reflect.ValueOf(filled).Elem(), 0)
 		for _, c := range []core.Command{dereference(empty), dereference(filled)} {
 			want := entryOf(c)
-			for _, level := range levels {
-				data, err := EncodeEntry(want, level)
-				if err != nil {
-					t.Fatalf("%s: %v", kind, err)
-				}
+			for _, data := range inEachFormat(t, want) {
 				got, err := DecodeEntry(data)
 				if err != nil {
 					t.Fatalf("%s: %v\n%s", kind, err, data)
@@ -158,10 +154,10 @@ func TestDecodeEntryRefuses(t *testing.T) {
 
 func TestEncodeIsBounded(t *testing.T) {
 	big := entryOf(core.Configure{Document: core.Document{Text: string(bytes.Repeat([]byte("x"), MaxEntry))}})
-	if _, err := EncodeEntry(big, core.Level); !errors.Is(err, ErrTooLarge) {
+	if _, err := EncodeEntry(big); !errors.Is(err, ErrTooLarge) {
 		t.Error(err)
 	}
-	if _, err := EncodeEntry(core.Entry{}, core.Level); !errors.Is(err, ErrMalformed) {
+	if _, err := EncodeEntry(core.Entry{}); !errors.Is(err, ErrMalformed) {
 		t.Error(err)
 	}
 }
@@ -169,11 +165,7 @@ func TestEncodeIsBounded(t *testing.T) {
 func FuzzDecodeEntry(f *testing.F) {
 	for _, kind := range core.Kinds() {
 		c, _ := core.NewCommand(kind)
-		for _, level := range levels {
-			data, err := EncodeEntry(entryOf(dereference(c)), level)
-			if err != nil {
-				f.Fatal(err)
-			}
+		for _, data := range inEachFormat(f, entryOf(dereference(c))) {
 			f.Add(data)
 		}
 	}
@@ -182,7 +174,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := EncodeEntry(e, levels[data[0]-1])
+		again, err := EncodeEntry(e)
 		if err != nil {
 			t.Skip() // a year beyond 9999, or larger than the limit now
 		}

@@ -57,7 +57,7 @@ func newTestCluster(t *testing.T) *testCluster {
 		t: t, OneMember: &requeststest.OneMember{}, nodes: map[core.NodeName]*node{}, beforeEffect: func() error { return nil },
 		users: map[string]string{"keepone": cephconf.SampleKey(cephconf.AES)}, noMarking: map[string]bool{}, noBlock: map[string]bool{},
 	}
-	c.Has = core.State{Cluster: "test", Level: core.LevelHostSettings, Nodes: map[core.NodeName]core.Node{}}
+	c.Has = core.State{Cluster: "test", Level: core.Level, Nodes: map[core.NodeName]core.Node{}}
 	c.Has.Spec.Services = []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one", Mapper: core.MapperKernel}}}
 	for _, name := range []core.NodeName{"n1", "n2", "n3"} {
 		c.Has.Spec.Nodes = append(c.Has.Spec.Nodes, core.NodeSpec{Name: name})

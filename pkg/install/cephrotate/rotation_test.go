@@ -146,9 +146,8 @@ func TestNoNodeSwitchesUnlessAllCan(t *testing.T) {
 
 func TestRefusedClusters(t *testing.T) {
 	for want, spoil := range map[string]func(*core.State){
-		core.ErrLevel.Error(): func(s *core.State) { s.Level = core.LevelHostSettings - 1 },
-		"no key to rotate":    func(s *core.State) { s.Spec.Services[0].Volume.LUN = "naa.1" },
-		"set ceph_user":       func(s *core.State) { s.Spec.Services[0].Backup.Place.CephConf = "/etc/ceph/far.conf" },
+		"no key to rotate": func(s *core.State) { s.Spec.Services[0].Volume.LUN = "naa.1" },
+		"set ceph_user":    func(s *core.State) { s.Spec.Services[0].Backup.Place.CephConf = "/etc/ceph/far.conf" },
 	} {
 		c := newTestCluster(t)
 		c.Change(spoil)

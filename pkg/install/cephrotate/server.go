@@ -130,9 +130,6 @@ func (s *server) begin(ctx context.Context, c requests.Caller, _ step, _ func(an
 
 // checkCluster returns an error if a switch to another user would not work in this cluster.
 func checkCluster(state *core.State) error {
-	if state.Level < core.LevelHostSettings { // an older node would keep the old user
-		return rpc.Refuse("%v", core.ErrLevel)
-	}
 	if !state.Spec.UsesCeph() {
 		return rpc.Refuse("no service has its volume in Ceph, so there is no key to rotate")
 	}

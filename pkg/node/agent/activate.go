@@ -258,10 +258,7 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan he
 // noteRollback lets the leader know that the start makes progress.
 func (r *runner) noteRollback(ctx context.Context, plan helper.Plan) {
 	percent := release.LoadRollback(plan.Run, plan.Service)
-	note := core.NoteRollback{Service: plan.Service, Epoch: plan.Epoch, BootID: plan.BootID, Percent: percent}
-	if r.cfg.Replica.State().Level >= core.LevelOf(note) {
-		r.report(ctx, note)
-	}
+	r.report(ctx, core.NoteRollback{Service: plan.Service, Epoch: plan.Epoch, BootID: plan.BootID, Percent: percent})
 }
 
 // stopFailure returns the failure for a start that was stopped on this node, nil if it was not.

@@ -22,9 +22,10 @@ type pauseState struct {
 	resumedAt time.Duration // the mark of the last pause after which it has announced the addresses
 }
 
-// allowPause marks a run whose start has finished, once every leader understands a paused service.
+// allowPause marks a run whose start has finished. The leader of a cluster that is too old may not understand a
+// paused service.
 func (r *runner) allowPause(state core.State, here *release.Record) {
-	if here.Marks.Pausable || state.Level < core.LevelPatience {
+	if here.Marks.Pausable || state.IsTooOld() {
 		return
 	}
 	if _, g := dutyOf(state, r.cfg.Self, r.cfg.BootID, r.name); g.Phase == core.PhaseStarting {

@@ -55,9 +55,9 @@ func TestWhichRunsMayBePaused(t *testing.T) {
 		level int
 		want  bool
 	}{
-		{core.PhaseRunning, core.LevelPatience, true},
-		{core.PhaseRunning, core.LevelPatience - 1, false},
-		{core.PhaseStarting, core.LevelPatience, false},
+		{core.PhaseRunning, core.OldestLevel, true},
+		{core.PhaseRunning, core.OldestLevel - 1, false},
+		{core.PhaseStarting, core.OldestLevel, false},
 	} {
 		bubble(t, func(t *testing.T) {
 			n, _ := adoptOnPausingNode(t, c.phase, c.level, release.Marks{})
@@ -70,7 +70,7 @@ func TestWhichRunsMayBePaused(t *testing.T) {
 
 func TestPauseFailsNoProbe(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		n, a := adoptOnPausingNode(t, core.PhaseRunning, core.LevelPatience, release.Marks{Paused: true})
+		n, a := adoptOnPausingNode(t, core.PhaseRunning, core.OldestLevel, release.Marks{Paused: true})
 		for _, wait := range []time.Duration{0, core.MaxPause} {
 			time.Sleep(wait)
 			if why, isKnown := a.ProbeFailure(one); why != "" || !isKnown {
@@ -87,7 +87,7 @@ func TestPauseFailsNoProbe(t *testing.T) {
 
 func TestPauseWithoutAGuardEnds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		n, _ := adoptOnPausingNode(t, core.PhaseRunning, core.LevelPatience, release.Marks{Paused: true})
+		n, _ := adoptOnPausingNode(t, core.PhaseRunning, core.OldestLevel, release.Marks{Paused: true})
 		time.Sleep(pauseTimeout + pausePoll + 3*probing)
 		if g := n.grant(); g.Phase != core.PhaseFailed {
 			t.Errorf("the grant is %s", g.Phase)

@@ -78,17 +78,6 @@ func TestStartTimeoutKeepsTheContainer(t *testing.T) {
 	})
 }
 
-func TestStartTimeoutBelowTheLevel(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n, stop := attend(newTestNode(t, starts(5)), core.LevelHostSettings-1, dpkg)
-		defer stop()
-		time.Sleep(2 * starting)
-		if g := n.grant(); g != nil {
-			t.Errorf("the grant remains: %+v", g)
-		}
-	})
-}
-
 func TestExitEndsTheWait(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n, stop := attend(runningNode(t), core.Level, dpkg)
@@ -113,23 +102,21 @@ func TestNewDaemonContinuesTheWait(t *testing.T) {
 	})
 }
 
-func TestHolderWaitsForWorkIfTheLeaderCannot(t *testing.T) {
-	for name, level := range map[core.Manager]int{core.ManagerPacemaker: core.Level, "": core.LevelHostSettings - 1} {
-		bubble(t, func(t *testing.T) {
-			b := runningNode(t)
-			b.state.Spec.Manager = name
-			work := core.Work{Kind: core.WorkStoppedUnit, Name: "opennebula.service"}
-			n, stop := attend(b, level, work)
-			defer stop()
-			n.wantAfter(work.Timeout()+probing/2, core.PhaseRunning, core.RepairWait{})
-			failing := n.agent.Probes()[one]
-			if why, _ := n.agent.ProbeFailure(one); why != "" || len(failing) != 1 || failing[0].WaitsForWork != work {
-				t.Errorf("%s: during the work the failure is %q, and the probes are %+v", name, why, failing)
-			}
-			time.Sleep(4 * probing)
-			if why, _ := n.agent.ProbeFailure(one); why == "" && n.grant().Phase == core.PhaseRunning {
-				t.Errorf("%s: the wait does not end", name)
-			}
-		})
-	}
+func TestHolderWaitsForWorkUnderPacemaker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		b := runningNode(t)
+		b.state.Spec.Manager = core.ManagerPacemaker
+		work := core.Work{Kind: core.WorkStoppedUnit, Name: "opennebula.service"}
+		n, stop := attend(b, core.Level, work)
+		defer stop()
+		n.wantAfter(work.Timeout()+probing/2, core.PhaseRunning, core.RepairWait{})
+		failing := n.agent.Probes()[one]
+		if why, _ := n.agent.ProbeFailure(one); why != "" || len(failing) != 1 || failing[0].WaitsForWork != work {
+			t.Errorf("during the work the failure is %q, and the probes are %+v", why, failing)
+		}
+		time.Sleep(4 * probing)
+		if why, _ := n.agent.ProbeFailure(one); why == "" && n.grant().Phase == core.PhaseRunning {
+			t.Error("the wait does not end")
+		}
+	})
 }

@@ -350,9 +350,6 @@ func (r *runner) reportStop(ctx context.Context, g core.Grant, result release.Re
 		Service: r.name, Epoch: g.Epoch, BootID: g.BootID, Reason: strings.Join(reasons, "; "), Failure: failure,
 		SharesWritten: unwritten == nil && len(state.OutsideWrites(r.name).Shares) > 0,
 	}
-	if state.Level < core.LevelOf(c) {
-		c.Failure = ""
-	}
 	r.report(ctx, c)
 	return unwritten == nil
 }
@@ -409,7 +406,7 @@ func (r *runner) wasStoppedByGuard(grant core.Grant) bool {
 // stopAfter takes down what a failed start left, and reports the failure.
 func (r *runner) stopAfter(ctx context.Context, state core.State, grant core.Grant, failure *fault.Failure) time.Duration {
 	r.log.Error("activation failed", "epoch", grant.Epoch, "code", string(failure.Code), "err", failure.Message)
-	if failure.Code == fault.CodeLease && state.Level >= core.LevelPatience && r.wasStoppedByGuard(grant) {
+	if failure.Code == fault.CodeLease && r.wasStoppedByGuard(grant) {
 		failure = &fault.Failure{Code: failure.Code, Message: leaseEnded} // which causes no back-off
 	}
 	r.failedStart = failedStart{grant.Epoch, failure.Message}

@@ -75,7 +75,7 @@ func (c Conf) Marshal() []byte {
 		}
 		b = append(b, '\n')
 	}
-	if c.Watchdog.Device != "" { // an older guard refuses unknown keys
+	if c.Watchdog.Device != "" {
 		b = fmt.Appendf(b, "watchdog %s %d\n", c.Watchdog.Device, c.Watchdog.Timeout)
 	}
 	return append(b, "end\n"...)

@@ -133,14 +133,14 @@ func TestMembersFile(t *testing.T) {
 		}
 		return p.Members()
 	}
-	first, err := read(core.LevelPatience, "b")
+	first, err := read(core.OldestLevel, "b")
 	if err != nil || !slices.Equal(first.Names, []core.NodeName{"n1", "n2"}) {
 		t.Errorf("%v, %v", first.Names, err)
 	}
-	if rejoined, err := read(core.LevelPatience, "c"); err != nil || rejoined.Digest == first.Digest {
+	if rejoined, err := read(core.OldestLevel, "c"); err != nil || rejoined.Digest == first.Digest {
 		t.Errorf("another machine with the same name does not change the digest, or %v", err)
 	}
-	if _, err := read(core.LevelPatience-1, "c"); err == nil {
+	if _, err := read(core.OldestLevel-1, "c"); err == nil {
 		t.Error("there is a list although an older version may lead")
 	}
 	for _, rest := range []string{"end\n", "member n1 a\nmember n2 b\n", "member n1 a\nvoter n2 b\nend\n"} {

@@ -27,7 +27,7 @@ const (
 	ServiceRunning   ServiceState = iota // a process of it may run
 	ServiceContained                     // no process of it can run. It may still be mounted and mapped
 	ServiceStuck                         // its lease has expired and it can't be contained
-	ServicePaused                        // its lease has expired and it is frozen. A renewal lets it continue. From level 20 on
+	ServicePaused                        // its lease has expired and it is frozen. A renewal lets it continue.
 )
 
 func (s ServiceState) String() string {

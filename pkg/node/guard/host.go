@@ -8,8 +8,7 @@ import (
 )
 
 // HostShuttingDown is the flag with which the guard of a standalone host announces that it is being stopped. All bits are
-// taken, but such a host gets no acknowledgements, so it never accepts maintenance mode. Older daemons ignore the flags of
-// a host.
+// taken, but such a host gets no acknowledgements, so it never accepts maintenance mode.
 const HostShuttingDown = MaintenanceAccepted
 
 // HostHasCrash is the flag with which the guard of a standalone host announces that a VM is down after a crash. Such a host has

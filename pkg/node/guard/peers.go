@@ -30,9 +30,9 @@ type Members struct {
 var errMembersFile = errors.New(membersName + " is damaged")
 
 // EncodeMembers returns the content of guard.members. Its lines are "cluster NAME" and "member NAME INCARNATION".
-// It returns nil below the level at which every leader withholds its guard's consent (I5).
+// It returns nil in a cluster that is too old, because its leader may not withhold its guard's consent (I5).
 func EncodeMembers(state core.State) []byte {
-	if state.Level < core.LevelPatience {
+	if state.Level < core.OldestLevel {
 		return nil
 	}
 	b := fmt.Appendf(nil, "keepone-members 1\ncluster %s\n", state.Cluster)

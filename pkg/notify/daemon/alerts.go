@@ -74,7 +74,7 @@ func (r *AlertRecorder) Run(ctx context.Context) {
 
 func (r *AlertRecorder) round(ctx context.Context) error {
 	state, _ := r.Cluster.Watch()
-	if !r.Leads() || state.Level < core.LevelPatience { // below that level, events have no facts
+	if !r.Leads() {
 		r.since = nil
 		return nil
 	}

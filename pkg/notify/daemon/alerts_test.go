@@ -27,7 +27,7 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	s := &site{t: t, snapshot: statustest.Healthy(), rank: status.RankAtRisk, received: 1}
-	s.snapshot.State.Level, s.snapshot.State.NextID = core.LevelPatience, 1
+	s.snapshot.State.Level, s.snapshot.State.NextID = core.OldestLevel, 1
 	s.snapshot.Facts.View.Settled = true
 	s.snapshot.Facts.View.Voters = s.snapshot.State.NodeNames()
 	s.recorder.Features = []status.Feature{{Alerts: []status.Alert{{Kind: "fan", Title: "A fan has stopped", After: time.Minute, Check: s.checkFan}}}}

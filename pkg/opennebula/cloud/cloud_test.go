@@ -195,25 +195,6 @@ func TestLockIsRecordedWhileItIsRemoved(t *testing.T) {
 	f.wantCalls(t, "running 1 7 uuid")
 }
 
-func TestLockStaysIfItCannotBeRecorded(t *testing.T) {
-	for name, c := range map[string]struct {
-		spoil func(*fake, *Executor)
-		want  error
-	}{
-		"no quorum":    {func(f *fake, _ *Executor) { f.fails["commit"] = errBroken }, errBroken},
-		"an old level": {func(f *fake, _ *Executor) { f.state.Level = 14 }, ErrLocked},
-	} {
-		f := newFake()
-		f.vm.Lock = oned.LockUse
-		e := f.executor()
-		c.spoil(f, &e)
-		if err := e.Run(t.Context(), Action{VM: 7, Command: vmstate.Resume, Seen: f.vm}); !errors.Is(err, c.want) {
-			t.Errorf("%s: %v", name, err)
-		}
-		f.wantCalls(t)
-	}
-}
-
 // interrupted returns a fake in which the response to the unlock was lost.
 func interrupted(t *testing.T) *fake {
 	f := newFake()
@@ -297,9 +278,6 @@ func TestVersionIsReadOnlyForTheSANDriver(t *testing.T) {
 	if _, err := f.readAll(t, f); err == nil {
 		t.Error("an empty version counts")
 	}
-	if inventory, err := f.readAll(t, struct{ Source }{f}); err != nil || !inventory.Storage.BeforeVersion7 {
-		t.Errorf("an unknown version: %+v, %v", inventory.Storage, err)
-	}
 	f.vm.Needs.Drivers = nil
 	inventory, _ := Read(t.Context(), f)
 	if err := inventory.ReadDetails(t.Context(), f, []int{0}); err != nil {
@@ -311,12 +289,12 @@ func TestVersionIsReadOnlyForTheSANDriver(t *testing.T) {
 	}
 }
 
-func TestRecordedLockWaitsForAnExecutorThatCanLock(t *testing.T) {
-	f := interrupted(t)
-	f.now = f.now.Add(relockDelay)
-	e := f.executor()
-	e.API = struct{ API }{f}
-	if pending, err := e.RestoreLocks(t.Context()); pending || err != nil || f.recorded() != 1 {
-		t.Errorf("%t, %v, %d recorded", pending, err, f.recorded())
+func TestLockStaysIfItCannotBeRecorded(t *testing.T) {
+	f := newFake()
+	f.vm.Lock = oned.LockUse
+	f.fails["commit"] = errBroken
+	if err := f.executor().Run(t.Context(), Action{VM: 7, Command: vmstate.Resume, Seen: f.vm}); !errors.Is(err, errBroken) {
+		t.Error(err)
 	}
+	f.wantCalls(t)
 }

@@ -24,21 +24,9 @@ const (
 	relockDelay = 10 * time.Second
 )
 
-// ErrLocked means that a VM is locked, and that the Executor can't unlock it.
-var ErrLocked = errors.New("it is locked")
-
-// CanUnlock reports whether Run can send commands for locked VMs.
-func (e Executor) CanUnlock() bool {
-	state, _ := e.Cluster.Watch()
-	return state.Level >= core.LevelOf(core.SetRow{})
-}
-
 // whileUnlocked unlocks a VM, calls send, and locks the VM again. OpenNebula checks a lock only when it accepts a
 // command, so the VM is unlocked for milliseconds. The lock is recorded first, in case this node is lost meanwhile.
 func (e Executor) whileUnlocked(ctx context.Context, vm int, level oned.Lock, send func() error) error {
-	if !e.CanUnlock() {
-		return fmt.Errorf("%w: run `onevm unlock %d` first", ErrLocked, vm)
-	}
 	err := e.changeRecord(ctx, func(locks map[int]opennebula.RemovedLock) {
 		locks[vm] = opennebula.RemovedLock{Level: int(level), At: e.Cluster.Now()}
 	})
@@ -76,7 +64,7 @@ func (e Executor) needsNoLock(ctx context.Context, vm int) bool {
 func (e Executor) RestoreLocks(ctx context.Context) (pending bool, err error) {
 	state, _ := e.Cluster.Watch()
 	row, _ := opennebula.UnlockedVMs.Get(&state, string(e.Service))
-	if len(row.Value) == 0 || !e.CanUnlock() {
+	if len(row.Value) == 0 {
 		return false, nil
 	}
 	var failures []error

@@ -30,17 +30,7 @@ const predictionTimeout = 15 * time.Second
 
 // allDomains is opennebula.MethodDomains.
 func (s *Server) allDomains(ctx context.Context, c requests.Caller, node core.NodeName, _ func(any) error) (opennebula.Domains, error) {
-	domains, err := requests.Ask[opennebula.Domains](ctx, s.Server, c, node, workAllDomains, struct{}{}, func(string) {})
-	if !rpc.IsRefused(err) {
-		return domains, err
-	}
-	// A node below level 16 refuses that work.
-	running, err := requests.Ask[access.RunningVMs](ctx, s.Server, c, node, access.WorkListVMs, struct{}{}, func(string) {})
-	for _, vm := range running.VMs {
-		domains.VMs = append(domains.VMs, vm.ID)
-	}
-	slices.Sort(domains.VMs)
-	return domains, err
+	return requests.Ask[opennebula.Domains](ctx, s.Server, c, node, workAllDomains, struct{}{}, func(string) {})
 }
 
 func (s *Server) allDomainsHere(ctx context.Context, _ string, _ struct{}, _ func(string)) (opennebula.Domains, error) {

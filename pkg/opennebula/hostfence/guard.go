@@ -33,9 +33,6 @@ const (
 
 // hostGuard carries out a step of `keepone host add` or `keepone host remove`.
 func (s *Server) hostGuard(ctx context.Context, _ requests.Caller, ask opennebula.HostGuardRequest, _ func(any) error) (opennebula.HostGuard, error) {
-	if err := s.CheckLevel(core.SetRow{}); err != nil {
-		return opennebula.HostGuard{}, err
-	}
 	state := s.Cluster.State()
 	name, err := hostNamed(state.Spec, ask.Names)
 	if err != nil {
@@ -48,7 +45,7 @@ func (s *Server) hostGuard(ctx context.Context, _ requests.Caller, ask opennebul
 	case opennebula.GuardAdd:
 		err = s.addGuard(ctx, name)
 	case opennebula.GuardRemove:
-		answer.KeyIsValid, err = s.removeGuard(ctx, name)
+		err = s.removeGuard(ctx, name)
 	default:
 		err = rpc.Refuse("unknown step %q", ask.Action)
 	}
@@ -57,28 +54,21 @@ func (s *Server) hostGuard(ctx context.Context, _ requests.Caller, ask opennebul
 
 // removeGuard stops expecting the heartbeats of a host, and then revokes its key. In the other order the host would count
 // as silent. keyIsValid is true if the cluster's level is too low for a revocation.
-func (s *Server) removeGuard(ctx context.Context, host core.NodeName) (keyIsValid bool, err error) {
-	err = s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
+func (s *Server) removeGuard(ctx context.Context, host core.NodeName) error {
+	err := s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
 		if _, has := opennebula.Guards.Get(s, string(host)); !has {
 			return nil, nil
 		}
 		return opennebula.Guards.Remove(s, string(host)), nil
 	})
 	if err != nil {
-		return false, err
+		return err
 	}
-	err = s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
-		revoke, possible := s.RevokeHostKey(host)
-		keyIsValid = !possible
-		if !possible {
-			return nil, nil
-		}
-		return revoke, nil
-	})
+	err = s.CommitChange(ctx, func(s *core.State) (core.Command, error) { return s.RevokeHostKey(host), nil })
 	if err != nil {
-		return false, fmt.Errorf("revoke the key of %s: %w", host, err)
+		return fmt.Errorf("revoke the key of %s: %w", host, err)
 	}
-	return keyIsValid, nil
+	return nil
 }
 
 // hostNamed returns the first [[host]] that has one of the names.

@@ -102,14 +102,10 @@ func TestGuardSendsOnEachLink(t *testing.T) {
 
 func TestGuardConfIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cluster := newGuardCloud(t, nil)
+		s, _ := newGuardCloud(t, nil)
 		s.Guards.KeyOf = func(core.NodeName) ([]byte, error) { return nil, accesstest.ErrBroken }
 		if _, err := guardStep(t.Context(), s, opennebula.GuardConf); !errors.Is(err, accesstest.ErrBroken) {
 			t.Errorf("without a key: %v", err)
-		}
-		cluster.Change(func(state *core.State) { state.Level = 14 })
-		if _, err := guardStep(t.Context(), s, opennebula.GuardConf); !accesstest.ErrorContains(err, core.ErrLevel.Error()) {
-			t.Errorf("during an upgrade: %v", err)
 		}
 	})
 }
@@ -225,16 +221,13 @@ func TestGuardedHostOfARemovedServiceIsNotFenced(t *testing.T) {
 }
 
 func TestRemovalRevokesTheKeyOfAGuard(t *testing.T) {
-	for level, want := range map[int]uint64{15: 0, 16: 2} {
-		s, cluster := newGuardCloud(t, nil)
-		cluster.Change(func(state *core.State) { state.Level = level })
-		for range 2 {
-			if answer, err := guardStep(t.Context(), s, opennebula.GuardRemove); err != nil || answer.KeyIsValid != (want == 0) {
-				t.Errorf("level %d: %+v, %v", level, answer, err)
-			}
+	s, _ := newGuardCloud(t, nil)
+	for range 2 {
+		if answer, err := guardStep(t.Context(), s, opennebula.GuardRemove); err != nil {
+			t.Errorf("%+v, %v", answer, err)
 		}
-		if state := s.Cluster.State(); state.HostKeyGeneration("kvm1") != want {
-			t.Errorf("level %d: the key was revoked %d times, want %d", level, state.HostKeyGeneration("kvm1"), want)
-		}
+	}
+	if state := s.Cluster.State(); state.HostKeyGeneration("kvm1") != 2 {
+		t.Errorf("the key was revoked %d times", state.HostKeyGeneration("kvm1"))
 	}
 }

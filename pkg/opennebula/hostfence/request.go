@@ -113,10 +113,6 @@ func (s *Server) fenceHost(
 	if err != nil {
 		return api.Answer{}, err
 	}
-	// A leader of an older version does not check the level of a request.
-	if s.Cluster.State().Level < core.LevelOf(core.AddRequest{RequestKind: core.RequestHostFence}) {
-		return api.Answer{}, rpc.Refuse("%s is not fenced, because the cluster is being upgraded. When every node runs the new version: `keepone upgrade finalize`", machine)
-	}
 	if state := s.Cluster.State(); state.Spec.Host(machine) != nil && state.Rows(opennebula.Guards.Name)[string(machine)].Version == 0 {
 		say(fmt.Sprintf("watching for at least %s whether %s runs", hostWatch, machine))
 	}

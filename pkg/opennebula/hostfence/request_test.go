@@ -64,8 +64,7 @@ func TestFenceHostAnswers(t *testing.T) {
 		"in maintenance mode": {"c", func(l *accesstest.Led) {
 			l.Apply(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour})
 		}, "", "maintenance mode"},
-		"the service has left":    {"c", func(l *accesstest.Led) { g := *l.Has.Services["one"].Grant; g.Node = "a"; l.Grant(&g) }, "", "one is leaving b"},
-		"the upgrade is not done": {"c", func(l *accesstest.Led) { l.Has.Level = 12 }, "", "keepone upgrade finalize"},
+		"the service has left": {"c", func(l *accesstest.Led) { g := *l.Has.Services["one"].Grant; g.Node = "a"; l.Grant(&g) }, "", "one is leaving b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -80,9 +79,6 @@ func TestFenceHostAnswers(t *testing.T) {
 					}
 					if answer.State != c.want || !strings.Contains(answer.Text, c.says) {
 						t.Errorf("%s %q", answer.State, answer.Text)
-					}
-					if l.State().Level < 13 && l.Refusals[core.RequestHostFence] > 0 {
-						t.Error("a leader of an older version would have committed it")
 					}
 				})
 			})

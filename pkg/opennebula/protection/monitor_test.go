@@ -205,15 +205,6 @@ func TestLostNodeDoesNotHideALocalDisk(t *testing.T) {
 	})
 }
 
-func TestEventWaitsForTheLevel(t *testing.T) {
-	inFixture(t, func(f *fixture) {
-		f.change(longEnough, func() { f.state.Level = core.LevelStorageFence - 1 })
-		f.wantEvents("")
-		f.change(longEnough, func() { f.state.Level = core.LevelStorageFence })
-		f.wantEvents("unprotected")
-	})
-}
-
 func TestSecondWarningWaitsAndNamesOnlyNewVMs(t *testing.T) {
 	inFixture(t, func(f *fixture) {
 		f.pass(longEnough)

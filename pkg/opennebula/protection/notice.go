@@ -121,9 +121,6 @@ func nextTrends(before map[int]trend, vms []opennebula.VMProtection, c circumsta
 
 // noticeCommand returns the command that updates the reported VMs and adds the event that is due, or nil.
 func noticeCommand(state *core.State, service core.ServiceName, vms []opennebula.VMProtection, trends map[int]trend, now core.Time) (core.Command, error) {
-	if state.Level < core.LevelStorageFence { // an older leader refuses these kinds of event
-		return nil, nil
-	}
 	row, _ := reportedVMs.Get(state, string(service))
 	before := row.Value
 	mayWarn := before.Warned == 0 || now.Sub(before.Warned) >= warningGap

@@ -11,9 +11,6 @@ import (
 
 // Commands returns the commands that store what the restart has to know of an inspection. It leaves out the rows that are unchanged.
 func (in Inspected) Commands(state *core.State, service core.ServiceName, f Forecast) ([]core.Command, error) {
-	if state.Level < core.LevelPatience { // the limits of the tables are too small
-		return nil, nil
-	}
 	var all []core.Command
 	for _, store := range []func(*core.State, core.ServiceName, Forecast) (core.Command, error){in.storeForeignHosts, in.storeWrites, in.storeMissingLinks} {
 		command, err := store(state, service, f)

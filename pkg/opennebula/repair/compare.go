@@ -31,9 +31,7 @@ func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 	var unconfirmed opennebula.Unconfirmed
 	if service := f.State.Services[r.service]; service.IsTurnedBack() || !service.TurnedBack.Pending() {
 		r.compared.TurnedBack = service.TurnedBack
-		if f.State.Level >= core.LevelOf(core.SetRow{}) {
-			unconfirmed = opennebula.UnconfirmedOf(&f.State, r.service)
-		}
+		unconfirmed = opennebula.UnconfirmedOf(&f.State, r.service)
 	}
 	doubtful := r.doubtfulStoppedVMs()
 	needsConfirmation := !unconfirmed.IsEmpty() || len(doubtful) > 0

@@ -210,7 +210,7 @@ func TestWhenTheHostsAreAsked(t *testing.T) {
 		"the front-end predates a rollback": {func(c *accesstest.Cluster) { turnedBack(c, 8) }, false},
 		"after a rollback, during an upgrade": {func(c *accesstest.Cluster) {
 			turnedBack(c, 7)
-			c.Has.Level = 14
+			c.Has.Level = core.OldestLevel
 		}, true},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 // belongs to a rollback that `keepone recover` has lost with the end of the log.
 func (r *repair) resumeLostHold(ctx context.Context, service core.Service) error {
 	isMarked := func(h oned.Offer) bool { return h.Held }
-	if !slices.ContainsFunc(r.inventory.Hosts, isMarked) || r.facts.State.Level < core.LevelOf(core.TurnBack{}) {
+	if !slices.ContainsFunc(r.inventory.Hosts, isMarked) {
 		return nil
 	}
 	held, err := r.client.HeldHosts(ctx)

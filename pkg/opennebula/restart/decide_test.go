@@ -91,13 +91,12 @@ func rolledBack(after time.Duration) situation {
 }
 
 var (
-	noRestart    = withDetails(func(d *oned.Details) { d.Needs.NoRestart = true })
-	locked       = withDetails(func(d *oned.Details) { d.Lock = oned.LockUse })
-	neverRan     = withDetails(func(d *oned.Details) { d.Placements[len(d.Placements)-1].Run = time.Time{} })
-	failedMove   = withDetails(func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: d.Placements[1].HostID} })
-	abandoned    = withDetails(func(d *oned.Details) { d.Placements[0].Action = oned.ActionMigrate })
-	cannotUnlock = func(s *inventory, _ *vmRecord) { s.canUnlock = false }
-	unconfirmed  = func(s *inventory, _ *vmRecord) { s.unconfirmed.VMs = []int{0} }
+	noRestart   = withDetails(func(d *oned.Details) { d.Needs.NoRestart = true })
+	locked      = withDetails(func(d *oned.Details) { d.Lock = oned.LockUse })
+	neverRan    = withDetails(func(d *oned.Details) { d.Placements[len(d.Placements)-1].Run = time.Time{} })
+	failedMove  = withDetails(func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: d.Placements[1].HostID} })
+	abandoned   = withDetails(func(d *oned.Details) { d.Placements[0].Action = oned.ActionMigrate })
+	unconfirmed = func(s *inventory, _ *vmRecord) { s.unconfirmed.VMs = []int{0} }
 )
 
 func TestWishOfTheUserKeepsAVMOff(t *testing.T) {
@@ -126,8 +125,7 @@ func TestLockOrRefusalStopsOnlyTheCommandsThatItAffects(t *testing.T) {
 		return func(s *inventory, r *vmRecord) { r.refusedCommand = refusal{at: s.now.Add(-age), text: "quota"} }
 	}
 	checkDecisions(t, map[string]decisionCase{
-		"a locked VM runs again":   {"RUNNING", on(n2), given(locked, cannotUnlock, runningOn(n2)), decision{outcome: runsAgain}},
-		"a VM has no lock":         {"UNKNOWN", on(n2), given(cannotUnlock), decision{command: vmstate.Resume}},
+		"a locked VM runs again":   {"RUNNING", on(n2), given(locked, runningOn(n2)), decision{outcome: runsAgain}},
 		"a start was just refused": {"UNKNOWN", on(n2), given(refused(0)), waitFor(opennebula.ForOperator, "quota")},
 		"that was a minute ago":    {"UNKNOWN", on(n2), given(refused(refusalValid)), decision{command: vmstate.Resume}},
 		"it runs after a refusal":  {"UNKNOWN", on(n2), given(refused(0), runningOn(n2)), decision{outcome: runsAgain}},

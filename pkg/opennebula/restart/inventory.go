@@ -44,7 +44,6 @@ type inventory struct {
 	restarted   []int // VMs that run again since this pass
 	// order is the start order before this pass, and nextOrder after it. Both are nil if the level does not allow it.
 	order, nextOrder startOrder
-	canUnlock        bool
 	// driversAreBusy means that an operation may be waiting for a free thread of its driver.
 	driversAreBusy bool
 	// hostIsReturning means that a host will take VMs in a few seconds.
@@ -108,7 +107,7 @@ func (s *inventory) hostOf(name core.NodeName) *host {
 func (r *Restarter) read(ctx context.Context, state *core.State, machines []hoststate.Machine, losses ...*loss) (*inventory, error) {
 	s := &inventory{
 		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started, history: state.History,
-		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
+		unconfirmed:  opennebula.UnconfirmedOf(state, r.Service),
 		missingLinks: protection.MissingLinksOf(state, r.Service), writes: opennebula.WritesOf(state, r.Service),
 	}
 	s.restarts = r.countRestarts(state, s.at)

@@ -11,7 +11,7 @@ import (
 
 func TestExplanationsThatFillTheRowStopNoStart(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.state.Level = core.LevelPatience - 1 // with small rows
+		w.state.Level = core.OldestLevel - 1 // with small rows
 		for range 10_000 {
 			w.addStopped("DONE", n1)
 		}
@@ -42,7 +42,7 @@ func TestShutdownOfTheLargestCloudFitsIntoItsRow(t *testing.T) {
 
 func TestOnlyFinishedLossesOfRemovedHostsAreForgotten(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.state.Level = core.LevelPatience - 1 // with 256 rows
+		w.state.Level = core.OldestLevel - 1 // with 256 rows
 		db := w.addStopped("UNKNOWN", n3)
 		db.Needs.PCI, db.bootFails = true, true
 		for i := range 256 {

@@ -87,9 +87,6 @@ func (r *Restarter) changeDepartures(ctx context.Context, facts *core.EventFacts
 	defer cancel()
 	key := string(r.Service)
 	_, err := table.Commit(ctx, r.Cluster, func(state *core.State) (core.Command, error) {
-		if state.Level < core.LevelPatience { // there is no room for another table
-			return nil, nil
-		}
 		all := change(r.departuresOf(state))
 		command, err := departures.Put(state, key, all)
 		stored, hasRow := state.Rows(departures.Name)[key]

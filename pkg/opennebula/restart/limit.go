@@ -78,9 +78,6 @@ func (r *Restarter) storeRestarts(ctx context.Context, s *inventory) {
 	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	_, err := table.Commit(ctx, r.Cluster, func(state *core.State) (core.Command, error) {
-		if state.Level < core.LevelPatience {
-			return nil, nil
-		}
 		batches := r.recentBatches(state, s.at)
 		if len(batches) == 0 || s.at.Sub(batches[len(batches)-1].At) > batchTime {
 			batches = append(batches, restartBatch{At: s.at})

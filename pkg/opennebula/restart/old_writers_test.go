@@ -53,7 +53,7 @@ func TestStorageFenceLeavesVMWithAWritablePartOutsideItsTemplate(t *testing.T) {
 }
 
 func TestStorageFenceLeavesVMThatWasNeverInspected(t *testing.T) {
-	for level, sent := range map[int]string{core.LevelSafeDefaults: "", core.LevelPatience: movesFirstVM} {
+	for level, sent := range map[int]string{core.LevelSafeDefaults: "", core.OldestLevel: movesFirstVM} {
 		inWorld(t, func(w *world) {
 			w.state.Level = level // below LevelSafeDefaults the last holder may not have stored any inspection
 			w.withStorageFence()

@@ -144,9 +144,7 @@ func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory,
 	if err := r.readDetails(ctx, s, isConcerned); err != nil {
 		return nil, err
 	}
-	if state.Level >= core.LevelPatience {
-		s.order = r.readStartOrder(ctx, state, s.at)
-	}
+	s.order = r.readStartOrder(ctx, state, s.at)
 	p := r.planFor(state, s, losses)
 	needed := map[int]bool{}
 	for _, l := range losses {

@@ -154,22 +154,16 @@ func (c vmCase) isLeftOff() bool {
 	return !c.state.IsMeantToRun() && c.state.Phase != vmstate.PoweredOff
 }
 
-// withoutRefusedCommand replaces a command that OpenNebula would refuse, or has just refused, by the reason.
+// withoutRefusedCommand replaces a command that OpenNebula has just refused by the reason.
 func (c vmCase) withoutRefusedCommand(d decision) decision {
-	var instead decision
-	staysLocked := c.details.Lock != oned.Unlocked && !c.canUnlock
-	switch refused := c.record.refusedCommand; {
-	case staysLocked && (d.moves || d.command.NeedsUnlock()):
-		instead = waitFor(opennebula.ForOperator, "it is locked: run `onevm unlock %d`", c.id)
-	case d.command.NeedsUnlock() && refused.isRecent(c.now):
-		instead = waitFor(opennebula.ForOperator, "%s", refused.text)
-	default:
+	refused := c.record.refusedCommand
+	if !d.command.NeedsUnlock() || !refused.isRecent(c.now) {
 		return d
 	}
 	if d.outcome == leftOff {
 		return decision{outcome: leftOff}
 	}
-	return instead
+	return waitFor(opennebula.ForOperator, "%s", refused.text)
 }
 
 // finishOperation handles a VM that is not meant to run. It finishes the operation that the loss has interrupted, so that

@@ -23,7 +23,7 @@ var began = time.Unix(1_800_000_000, 0) // of the front-end
 
 // newSurvey has the hosts 0, which is off, and 1 and 2, which run nothing and have room for two VMs each.
 func newSurvey() *inventory {
-	s := &inventory{now: began.Add(time.Hour), started: began, asked: true, canUnlock: true}
+	s := &inventory{now: began.Add(time.Hour), started: began, asked: true}
 	s.Details = map[int]oned.Details{}
 	s.Storage.Shared = map[int]bool{0: true}
 	for id, name := range []string{"n1", "n2", "n3"} {
@@ -332,22 +332,6 @@ func TestWhyNoHostFits(t *testing.T) {
 					t.Errorf("change %d, %s: %+v, want %s", i, state, got, want)
 				}
 			}
-		}
-	}
-}
-
-func TestLockedVMWaitsIfKeeponeCannotUnlockIt(t *testing.T) {
-	for state, want := range map[string]decision{
-		"RUNNING":           {outcome: waiting, waitsFor: opennebula.ForOperator, reason: "it is locked: run `onevm unlock 0`"},
-		"MIGRATE":           {outcome: waiting, waitsFor: opennebula.ForOperator, reason: "it is locked: run `onevm unlock 0`"},
-		"SHUTDOWN_POWEROFF": {outcome: leftOff},
-	} {
-		s := newSurvey()
-		s.canUnlock = false
-		vm := s.add(state, 1, 0)
-		s.change(vm, func(d *oned.Details) { d.Lock = oned.LockUse })
-		if got := s.planned(4)[vm]; got != want {
-			t.Errorf("%s: %+v", state, got)
 		}
 	}
 }

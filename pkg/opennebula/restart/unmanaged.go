@@ -58,7 +58,7 @@ func (u Unmanaged) read(ctx context.Context) (*inventory, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &inventory{now: clock.Now(ctx), canUnlock: true, asked: true}
+	s := &inventory{now: clock.Now(ctx), asked: true}
 	s.Inventory = cloud.Inventory{Hosts: u.Hosts, VMs: vms, Details: map[int]oned.Details{}}
 	var ids []int
 	for _, vm := range vms {

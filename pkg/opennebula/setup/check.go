@@ -17,7 +17,6 @@ import (
 // Machines is what the cluster knows about nodes and hosts.
 type Machines struct {
 	Spec    core.Spec
-	Level   int // of the cluster's features
 	Foreign opennebula.Foreign
 	// BMC returns why the BMC of a node or host can't be used; empty: it can. tried is false if no node
 	// has tried it yet.
@@ -38,12 +37,7 @@ func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]api.Check, error) {
 	if err != nil {
 		return nil, err
 	}
-	var checks []api.Check
-	if m.Level < core.LevelOf(core.AddRequest{RequestKind: core.RequestHostFence}) {
-		checks = append(checks, api.Check{What: "level", Text: "the cluster can't fence hosts for OpenNebula yet. " +
-			"Run `keepone upgrade finalize` when every node has this version of keepone"})
-	}
-	checks = append(checks, f.checkProgram(have), f.checkScript(have), f.checkHook(hooks), f.checkSocket(ctx, have))
+	checks := []api.Check{f.checkProgram(have), f.checkScript(have), f.checkHook(hooks), f.checkSocket(ctx, have)}
 	start, err := f.checkStart(ctx, have.program)
 	return slices.Concat(checks, start, checkHosts(hosts, m)), err
 }

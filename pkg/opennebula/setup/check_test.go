@@ -54,9 +54,6 @@ func TestCheckFindsEachDefect(t *testing.T) {
 		"the hook restarts VMs": {
 			func(m *memoryCloud) { m.cluster.ChangeSpec(func(spec *core.ServiceSpec) { spec.Guests.ByHook = true }) }, "restart", true, `restart_by = "hook"`,
 		},
-		"the upgrade is not finalized": {
-			func(m *memoryCloud) { m.cluster.Change(func(s *core.State) { s.Level = 14 }) }, "restart", true, "keepone upgrade finalize",
-		},
 		"the setup is not recorded": {
 			func(m *memoryCloud) { m.cluster.Change(func(s *core.State) { s.Tables = nil }) }, "restart", true, "within seconds after `keepone opennebula setup one`",
 		},

@@ -56,7 +56,7 @@ func TestOpenNebulaIsDiscovered(t *testing.T) {
 		"it responds":                   {change: func(*memoryCloud) {}, hasProbe: true},
 		"it refuses the login":          {change: func(m *memoryCloud) { m.cloud.Refuse = xmlrpc.CodeAuthentication }, hasProbe: true},
 		"it is not installed yet":       {change: silent},
-		"the upgrade is not finalized":  {change: func(m *memoryCloud) { m.cluster.Has.Level = core.LevelPatience }},
+		"the upgrade is not finalized":  {change: func(m *memoryCloud) { m.cluster.Has.Level = core.OldestLevel }},
 		"a restored volume without one": {change: restored},
 		"a restored one is still starting": {hasProbe: true, isPending: true, change: func(m *memoryCloud) {
 			restored(m)

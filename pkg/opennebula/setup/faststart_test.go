@@ -31,7 +31,7 @@ func withSystemd(t *testing.T) *fake {
 
 func wantCheck(t *testing.T, front *FrontEnd, what string, ok bool, text string) {
 	t.Helper()
-	checks, err := front.Check(t.Context(), Machines{Level: core.Level})
+	checks, err := front.Check(t.Context(), Machines{})
 	for _, c := range checks {
 		if c.What == what && c.OK == ok && strings.Contains(c.Text, text) {
 			return

@@ -51,7 +51,7 @@ func (s *Server) recordFault(ctx context.Context, service core.ServiceName, kind
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		row, _ := faults.Get(state, key)
 		next, due := nextFault(row, text, s.Cluster.Now())
-		if !due || !state.HasTables() {
+		if !due {
 			return nil, nil
 		}
 		put, err := faults.Put(state, key, next)

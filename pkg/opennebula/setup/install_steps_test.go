@@ -2,7 +2,6 @@ package setup
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -117,25 +116,6 @@ func TestFailedChangeOfTheHookIsReported(t *testing.T) {
 		done, err := m.setUp(t, opennebula.SetupRequest{Pause: new(5)})
 		if !accesstest.ErrorContains(err, accesstest.ErrBroken.Error()) || len(done.Did) > 0 {
 			t.Errorf("did %q, %v", done.Did, err)
-		}
-	})
-}
-
-func TestNextSetupEnablesTheRestartOfCrashedVMs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newMemoryCloud(t)
-		for _, c := range []struct {
-			level     int
-			announces bool
-		}{{core.LevelPatience - 1, false}, {core.LevelPatience, true}, {core.LevelPatience, false}} {
-			m.cluster.Change(func(state *core.State) { state.Level = c.level })
-			done, err := m.setUp(t, opennebula.SetupRequest{})
-			state := m.cluster.State()
-			setup, _ := opennebula.Restarts(&state, "one")
-			isEnabled := !setup.CrashesSince.IsZero()
-			if err != nil || slices.Contains(done.Did, enabledCrashRestart) != c.announces || isEnabled != (c.level == core.LevelPatience) {
-				t.Errorf("at level %d it did %q, and stored %+v: %v", c.level, done.Did, setup, err)
-			}
 		}
 	})
 }
@@ -326,26 +306,25 @@ func TestModeOfTheScript(t *testing.T) {
 	}
 }
 
-// An existing cluster gets the storage fence with its first setup after the upgrade is finalized.
-func TestSetupEnablesTheStorageFence(t *testing.T) {
-	for _, level := range []int{core.LevelStorageFence - 1, core.LevelStorageFence} {
-		accesstest.InBubble(t, fmt.Sprint(level), func(t *testing.T) {
+// A cluster whose last setup has run with an older version gets the newer protections with its next setup.
+func TestNextSetupEnablesWhatAnOlderOneLacks(t *testing.T) {
+	for announcement, forget := range map[string]func(*opennebula.Setup){
+		enabledStorageFence: func(s *opennebula.Setup) { s.StorageFence = false },
+		enabledCrashRestart: func(s *opennebula.Setup) { s.CrashesSince = time.Time{} },
+	} {
+		synctest.Test(t, func(t *testing.T) {
 			m := newInstalledCloud(t)
 			m.cloud.CephPool = "vms"
-			state := m.Cluster.State()
-			old, _ := opennebula.Restarts(&state, "one")
-			old.Pools, old.StorageFence = []string{"vms"}, false
-			row, _ := opennebula.Setups.Put(&state, "one", old)
-			if _, err := m.cluster.Propose(t.Context(), row); err != nil {
-				t.Fatal(err)
-			}
-			m.cluster.Has.Level = level
-			done, err := m.setUp(t, opennebula.SetupRequest{})
-			state = m.Cluster.State()
-			isEnabled := !opennebula.ServiceFenceObstacle(&state, "one").Exists()
-			saysSo := strings.Join(done.Did, "") == enabledStorageFence
-			if want := level == core.LevelStorageFence; err != nil || isEnabled != want || saysSo != want {
-				t.Errorf("enabled: %t, did %q, %v", isEnabled, done.Did, err)
+			old, _ := m.restarts()
+			old.Pools = []string{"vms"}
+			forget(&old)
+			accesstest.PutRow(t, m.Daemon, opennebula.Setups, "one", old)
+			for _, want := range []string{announcement, ""} {
+				done, err := m.setUp(t, opennebula.SetupRequest{})
+				setup, _ := m.restarts()
+				if err != nil || strings.Join(done.Did, "") != want || !setup.StorageFence || setup.CrashesSince.IsZero() {
+					t.Errorf("it did %q, and stored %+v: %v", done.Did, setup, err)
+				}
 			}
 		})
 	}

@@ -209,7 +209,7 @@ func TestOtherGroup(t *testing.T) {
 	if len(removed) > 0 || !errors.Is(err, oned.ErrNotPermitted) {
 		t.Errorf("Remove = %q, %v", removed, err)
 	}
-	if _, err := front.Check(t.Context(), Machines{Level: core.Level}); !errors.Is(err, oned.ErrNotPermitted) {
+	if _, err := front.Check(t.Context(), Machines{}); !errors.Is(err, oned.ErrNotPermitted) {
 		t.Errorf("Check = %v", err)
 	}
 	accesstest.Expect(t, f.files(), nil, was...)
@@ -231,7 +231,7 @@ func TestOperatorsHook(t *testing.T) {
 	if _, err := front.Setup(t.Context(), new(int)); err != nil {
 		t.Fatal(err)
 	}
-	checks, err := front.Check(t.Context(), Machines{Level: core.Level})
+	checks, err := front.Check(t.Context(), Machines{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -301,7 +301,6 @@ func TestCheck(t *testing.T) {
 	}
 	bmc := &core.BMCSpec{}
 	m := Machines{
-		Level: 12,
 		Spec: core.Spec{
 			Nodes: []core.NodeSpec{
 				{Name: "n1", BMC: bmc}, {Name: "n2", BMC: bmc, Links: []netip.Addr{netip.MustParseAddr("10.0.0.2")}}, {Name: "n3", BMC: bmc}, {Name: "n4"},
@@ -319,7 +318,6 @@ func TestCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden(t, "missing", before)
-	m.Level = core.Level
 
 	if _, err := front.Setup(t.Context(), nil); err != nil {
 		t.Fatal(err)

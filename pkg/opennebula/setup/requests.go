@@ -162,7 +162,7 @@ func (s *Server) filesOf(service core.ServiceName) oned.Files {
 func (s *Server) machines(ctx context.Context) Machines {
 	state, view := s.Cluster.State(), s.Facts(ctx).View
 	return Machines{
-		Spec: state.Spec, Level: state.Level, Foreign: opennebula.ForeignOf(&state),
+		Spec: state.Spec, Foreign: opennebula.ForeignOf(&state),
 		BMC: func(name core.NodeName) (string, bool) { return state.BMCProblem(view, name) },
 	}
 }

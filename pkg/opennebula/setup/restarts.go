@@ -23,12 +23,8 @@ const poolsTimeout = 15 * time.Second
 // readMonitorConf prints the lines of monitord.conf that can have its port. A container returns little output.
 var readMonitorConf = []string{"/bin/sh", "-c", `while read -r line; do case $line in "#"*|"") ;; *NETWORK*|*PORT*|*"]"*) echo "$line";; esac; done <"$0"`, oned.MonitorConf}
 
-// beginRestarts records that keepone restarts the virtual machines of the front-end's lost hosts. Below level 15 it does
-// nothing, which the check reports.
+// beginRestarts records that keepone restarts the virtual machines of the front-end's lost hosts.
 func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, err error) {
-	if state := s.Cluster.State(); !state.HasTables() {
-		return "", nil
-	}
 	var setup opennebula.Setup
 	if setup.Pools, err = f.API.CephPools(ctx); err != nil {
 		return "", err
@@ -42,9 +38,9 @@ func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, er
 		if !had {
 			setup.Since = s.Cluster.Now()
 		}
-		setup.StorageFence = state.Level >= core.LevelStorageFence
+		setup.StorageFence = true
 		setup.CrashesSince = old.Value.CrashesSince
-		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience {
+		if setup.CrashesSince.IsZero() {
 			setup.CrashesSince = clock.Now(ctx).UTC()
 		}
 		did = describeSetup(old.Value, had, setup, state.Spec.Service(f.Service))
@@ -148,13 +144,11 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	switch vms := state.Spec.Service(f.Service).Guests.WithDefaults(); {
 	case vms.ByHook:
 		check.Text = `with restart_by = "hook", only OpenNebula's host hook restarts the VMs of a lost host`
-	case !state.HasTables():
-		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after `keepone upgrade finalize` and " + f.again()
 	case !on:
 		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after " + f.again()
 	default:
 		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", phrase.DurationSetting(state.GuestsAfter(f.Service)))
-		if setup.CrashesSince.IsZero() && state.Level >= core.LevelPatience && !vms.NoCrashRestart {
+		if setup.CrashesSince.IsZero() && !vms.NoCrashRestart {
 			check.Text += ". It restarts VMs that crash after " + f.again()
 		}
 	}

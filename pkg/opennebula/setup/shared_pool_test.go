@@ -17,7 +17,7 @@ func TestDoctorFailsIfADatastoreUsesThePoolOfTheVolume(t *testing.T) {
 	}{
 		"a pool of its own":       {"one", core.Level, true, "no datastore of OpenNebula uses the pool keepone"},
 		"a shared pool":           {"keepone", core.Level, false, "Move the volume to a pool of its own"},
-		"the holder may be older": {"one", core.LevelPatience, true, "not compared"},
+		"the holder may be older": {"one", core.OldestLevel, true, "not compared"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -65,9 +65,6 @@ func (s *Server) checkBridgeHere(ctx context.Context, _ string, service core.Ser
 // front-end. That does not depend on the setup, but keepone must be able to log in.
 func (s *Server) doctorBridges(ctx context.Context) []api.Check {
 	state, holders := s.Cluster.State(), s.RunningFrontEnds()
-	if state.Level < core.LevelHostSettings { // the holder may not know the work
-		return nil
-	}
 	var all []api.Check
 	for _, spec := range state.Spec.Services {
 		if _, err := access.LoginProbe(spec); err != nil || holders[spec.Name] == "" {

@@ -30,11 +30,7 @@ func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName
 		return []api.Check{{What: checkOfStorageFence, OK: ok, Text: text}}
 	}
 	if obstacle := opennebula.ServiceFenceObstacle(&state, service); obstacle.Exists() {
-		text := explainObstacle(vmsWouldWait, obstacle, service)
-		if state.Level < core.LevelStorageFence {
-			text += " after `keepone upgrade finalize`"
-		}
-		return line(true, text), false
+		return line(true, explainObstacle(vmsWouldWait, obstacle, service)), false
 	}
 	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()

@@ -2,7 +2,6 @@ package vmpower
 
 import (
 	"context"
-	"fmt"
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -76,17 +75,15 @@ func TestStartNeedsTheHistoryOfEachVM(t *testing.T) {
 	}
 }
 
-// TestOrderlyStopAfterARollback: a VM that only the old database has as running is not listed, and so is not started later.
-func TestOrderlyStopAfterARollback(t *testing.T) {
+func TestNoStartBeforeTheComparison(t *testing.T) {
 	const turn = core.Time(1)
 	for name, c := range map[string]struct {
 		unconfirmed *opennebula.Unconfirmed // nil: the hosts have not been asked
-		listed      string
 	}{
-		"before the comparison":  {nil, "[]"},
-		"all VMs are confirmed":  {&opennebula.Unconfirmed{Turn: turn}, "[1 2 3]"},
-		"one VM is unconfirmed":  {&opennebula.Unconfirmed{Turn: turn, VMs: []int{2}}, "[1 3]"},
-		"the list is incomplete": {&opennebula.Unconfirmed{Turn: turn, VMs: []int{2}, AndAbove: true}, "[1]"},
+		"before the comparison":  {nil},
+		"all VMs are confirmed":  {&opennebula.Unconfirmed{Turn: turn}},
+		"one VM is unconfirmed":  {&opennebula.Unconfirmed{Turn: turn, VMs: []int{2}}},
+		"the list is incomplete": {&opennebula.Unconfirmed{Turn: turn, VMs: []int{2}, AndAbove: true}},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := newCloud(t, "")
@@ -99,10 +96,6 @@ func TestOrderlyStopAfterARollback(t *testing.T) {
 			}
 			for range 3 {
 				cloud.Add(2, oned.LCMRunning)
-			}
-			listed, err := s.switchVMs(t.Context(), accesstest.Root, opennebula.SwitchVMs{Service: "one", Action: opennebula.ListRunning}, nil)
-			if fmt.Sprint(listed) != c.listed || (err == nil) != compared {
-				t.Errorf("list: %v, %v", listed, err)
 			}
 			if _, err := startVMs(t, s, 1); (err == nil) != compared {
 				t.Errorf("start: %v", err)

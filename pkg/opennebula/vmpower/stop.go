@@ -8,7 +8,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -125,9 +124,6 @@ func (h *stopHost) key() string {
 
 func (s *Server) stopVMs(ctx context.Context, _ requests.Caller, ask opennebula.StopVMs, _ func(any) error) (opennebula.Stopping, error) {
 	r := &stopRound{ask: ask, state: s.Cluster.State()}
-	if r.state.Level < core.LevelStoppedVMs {
-		return opennebula.Stopping{}, rpc.Refuse("the upgrade is not finalised: run `keepone upgrade finalize`")
-	}
 	r.view = s.OwnView(r.state)
 	r.memory = s.stops.take(ask.Began, clock.Now(ctx))
 	defer s.stops.keep(r.memory)

@@ -419,19 +419,15 @@ func TestShutdownOfAnEarlierPlanStopsNoVM(t *testing.T) {
 	})
 }
 
-// A host has four VMs whose starts failed weeks ago, and one that runs. A cluster of level 15 stops and starts.
+// A host has four VMs whose starts failed weeks ago, and one that is to be started.
 func TestFailedVMsTakeNoTurns(t *testing.T) {
 	const most = 4
 	var vms []oned.VM
 	for id := range most {
 		vms = append(vms, oned.VM{ID: id, State: oned.StateActive, LCM: accesstest.LCMBootFailure})
 	}
-	vms = append(vms, oned.VM{ID: most, State: oned.StateActive, LCM: running})
-	if _, listed := switchOrders(vms, opennebula.SwitchVMs{Action: opennebula.ListRunning}, most); !slices.Equal(listed, []int{most}) {
-		t.Errorf("%v are listed as running", listed)
-	}
-	vms[most].State, vms[most].LCM = oned.StatePoweroff, 0
-	start := opennebula.SwitchVMs{Action: opennebula.Start, VMs: []int{0, 1, 2, 3, most}} // an older holder has listed all
+	vms = append(vms, oned.VM{ID: most, State: oned.StatePoweroff})
+	start := opennebula.SwitchVMs{Action: opennebula.Start, VMs: []int{0, 1, 2, 3, most}}
 	if got := fmt.Sprint(switchOrders(vms, start, most)); got != "[4] [4]" {
 		t.Errorf("due and open are %s", got)
 	}

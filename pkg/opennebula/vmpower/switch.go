@@ -8,7 +8,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
@@ -48,10 +47,7 @@ func (s *Server) switchVMsHere(ctx context.Context, _ string, ask opennebula.Swi
 	}
 	most := state.Spec.Service(ask.Service).Guests.WithDefaults().StartsPerHost
 	due, open := switchOrders(vms, ask, most)
-	switch ask.Action {
-	case opennebula.ListRunning:
-		return withoutUnconfirmed(&state, ask.Service, open)
-	case opennebula.Start:
+	if ask.Action == opennebula.Start {
 		round := startRound{server: s, client: client, ask: ask, vms: vms, most: most}
 		return open, round.run(ctx)
 	}
@@ -68,35 +64,13 @@ func (s *Server) orderEach(ctx context.Context, client *oned.Client, vms []int, 
 	}
 }
 
-// withoutUnconfirmed returns the VMs without those that only an earlier state of the database lists as running. After a
-// cluster shutdown keepone starts each VM that it has listed, and such a VM may have been deleted, or have lost a disk to
-// another VM (I3).
-func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) ([]int, error) {
-	unconfirmed := opennebula.UnconfirmedOf(state, service)
-	if svc := state.Services[service]; svc.TurnedBack.Pending() && !svc.IsTurnedBack() { // it still runs as before that
-		earlier, _ := opennebula.UnconfirmedVMs.Get(state, string(service))
-		unconfirmed = earlier.Value
-	}
-	if unconfirmed.AndAbove && len(unconfirmed.VMs) == 0 {
-		return nil, rpc.Refuse("the hosts have not been queried for their running VMs since the rollback or restore of %s", service)
-	}
-	return slices.DeleteFunc(vms, unconfirmed.Has), nil
-}
-
 // switchOrders returns the VMs that get the command now, and those that are not yet in the wanted state. It limits how many
 // VMs start on one host at a time.
 func switchOrders(vms []oned.VM, ask opennebula.SwitchVMs, most int) (due, open []int) {
-	if ask.Action == opennebula.ListRunning {
-		return nil, idsOf(vms, func(vm oned.VM) bool { return isRunning(vm) || isUnderWay(vm) })
-	}
 	requested := slices.DeleteFunc(slices.Clone(vms), func(vm oned.VM) bool { return !slices.Contains(ask.VMs, vm.ID) })
 	switch ask.Action {
-	case opennebula.ListLocked:
-		return nil, idsOf(requested, refusesSwitch)
 	case opennebula.ShutDown:
 		return idsOf(requested, isRunning), idsOf(requested, isActive)
-	case opennebula.CutOff:
-		return idsOf(requested, isActive), idsOf(requested, isActive)
 	case opennebula.Start:
 		return startOrders(requested, most)
 	}
@@ -144,6 +118,3 @@ func isRunning(vm oned.VM) bool { return isActive(vm) && vm.LCM == oned.LCMRunni
 func isUnderWay(vm oned.VM) bool {
 	return isActive(vm) && !isRunning(vm) && !vmstate.OfListed(vm).Failed
 }
-
-// refusesSwitch reports whether the VM has a lock with which OpenNebula neither starts it nor shuts it down.
-func refusesSwitch(vm oned.VM) bool { return vm.Lock == oned.LockUse || vm.Lock == oned.LockManage }

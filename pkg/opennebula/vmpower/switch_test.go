@@ -19,10 +19,8 @@ func TestSwitchOrders(t *testing.T) {
 	for i := range vms {
 		vms[i].ID = i
 	}
-	vms[0].Lock, vms[2].Lock, vms[3].Lock, vms[5].Lock = oned.LockUse, oned.LockManage, oned.LockAdmin, oned.LockUse
 	for action, want := range map[string]string{
-		opennebula.ListRunning: "[] [0 1 5]", opennebula.ShutDown: "[0] [0 1]", opennebula.CutOff: "[0 1] [0 1]", opennebula.Start: "[2] [1 2 3]",
-		opennebula.ListLocked: "[] [0 2]",
+		opennebula.ShutDown: "[0] [0 1]", opennebula.Start: "[2] [1 2 3]",
 	} {
 		if got := fmt.Sprint(switchOrders(vms, opennebula.SwitchVMs{Action: action, VMs: []int{0, 1, 2, 3}}, 2)); got != want {
 			t.Errorf("%q: due and open are %s, and not %s", action, got, want)

@@ -86,13 +86,11 @@ func (d *Daemon) Request(ctx context.Context, state *core.State, by string, r ap
 
 // RequestWithAnswer is Request for a caller that needs the answer.
 func (d *Daemon) RequestWithAnswer(ctx context.Context, state *core.State, by string, r api.Request) (api.Answer, error) {
-	if state.Level >= core.LevelPatience {
-		r.Basis = core.RowVersion{Table: plan.PowerTable.Name, Key: plan.Key}
-		if history.PlanOf(by) == history.PlanRoll {
-			r.Basis.Table = plan.RollTable.Name
-		}
-		r.Basis.Version = state.Rows(r.Basis.Table)[plan.Key].Version
+	r.Basis = core.RowVersion{Table: plan.PowerTable.Name, Key: plan.Key}
+	if history.PlanOf(by) == history.PlanRoll {
+		r.Basis.Table = plan.RollTable.Name
 	}
+	r.Basis.Version = state.Rows(r.Basis.Table)[plan.Key].Version
 	ctx, cancel := clock.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	r.NoWait = true

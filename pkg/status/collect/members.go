@@ -13,7 +13,7 @@ import (
 type Reported struct {
 	Own        api.Own
 	Probes     map[core.ServiceName][]core.FailedProbe // failing probes
-	ClockAhead *time.Duration                          // relative to this node's wall clock; nil from an older version
+	ClockAhead time.Duration                           // relative to this node's wall clock
 }
 
 // Members keeps the newest report of each node. The zero value is ready for use.
@@ -61,9 +61,7 @@ func (m *Members) add(f *api.Facts) {
 	f.Failing = api.FailedProbes{}
 	for name, r := range m.newest {
 		f.Own[name] = r.Own
-		if r.ClockAhead != nil {
-			f.Clocks[name] = *r.ClockAhead
-		}
+		f.Clocks[name] = r.ClockAhead
 		if f.View.Nodes[name].Report != nil && len(r.Probes) > 0 {
 			f.Failing[name] = r.Probes
 		}

@@ -53,7 +53,7 @@ func TestReportsOfTheSilent(t *testing.T) {
 	var m Members
 	ahead := time.Second
 	for _, node := range []core.NodeName{"a", "b"} {
-		m.Set(node, Reported{Probes: map[core.ServiceName][]core.FailedProbe{"one": {{Probe: "tcp:1"}}}, ClockAhead: &ahead}, 0)
+		m.Set(node, Reported{Probes: map[core.ServiceName][]core.FailedProbe{"one": {{Probe: "tcp:1"}}}, ClockAhead: ahead}, 0)
 	}
 	f := api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": {Report: &core.Report{}}, "b": {}}}}
 	m.add(&f)

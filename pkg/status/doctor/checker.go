@@ -28,12 +28,12 @@ type Findings struct {
 	BMCs       map[core.NodeName]string
 	Identities map[core.NodeName]core.Identity
 	Ready      map[core.ServiceName]core.Ready
-	HostNames  map[string]string // addresses of each host name; nil from an older version
+	HostNames  map[string]string // addresses of each host name
 	// Reboot is why an orderly reboot of the member would count as its loss, empty if it would not. It
-	// is nil from an older version, from a witness, and without systemd.
+	// is nil from a witness, and without systemd.
 	Reboot *string
 	// Monitors is why programs that use the member's ceph.conf could lose Ceph with one monitor. It is
-	// nil from an older version, and if Ceph has not reported its monitors yet.
+	// nil if Ceph has not reported its monitors yet.
 	Monitors *string `json:",omitempty"`
 	// MissingImages lists the services whose RBD image, or its pool, does not exist.
 	MissingImages []core.ServiceName `json:",omitempty"`
@@ -166,11 +166,9 @@ func withFindings(view core.NodeView, f Findings) core.NodeView {
 	r.BMCs = f.BMCs
 	r.BMCIdentities = f.Identities
 	r.Ready = f.Ready
-	if f.Version != "" { // an older version sends none of the three
-		r.Version = f.Version
-		r.GuardVersion = f.Guard
-		r.DocumentDigest = f.Digest
-	}
+	r.Version = f.Version
+	r.GuardVersion = f.Guard
+	r.DocumentDigest = f.Digest
 	view.Live = core.LiveOnline
 	view.Daemon = true
 	view.Report = &r

@@ -10,8 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// clockOffsets compares the clocks of the other members with this node's. It omits members that do not respond or
-// run an older version.
+// clockOffsets compares the clocks of the other members with this node's. It omits members that do not respond.
 func (c *Checker) clockOffsets(ctx context.Context, members []core.NodeName) map[core.NodeName]core.ClockOffset {
 	ctx, cancel := context.WithTimeout(ctx, machineTimeout)
 	defer cancel()

@@ -26,7 +26,7 @@ const machineTimeout = time.Second
 // Machine identifies the hardware of a member.
 type Machine struct {
 	UUID string    // empty: unknown
-	Wall time.Time `json:",omitzero"` // its clock now; zero: an older version
+	Wall time.Time `json:",omitzero"` // its clock now
 }
 
 // LocalMachine returns the Machine of this node.
@@ -64,7 +64,7 @@ func (m *Machines) Machines(ctx context.Context, node core.NodeName) map[core.No
 	defer cancel()
 	for _, name := range []core.NodeName{m.self, node} {
 		var machine Machine
-		if err := m.call(ctx, name, MethodMachine, struct{}{}, &machine); err != nil { // an older version has no such method
+		if err := m.call(ctx, name, MethodMachine, struct{}{}, &machine); err != nil {
 			m.log.Debug("query the system UUID", "node", string(name), "err", err)
 			continue
 		}

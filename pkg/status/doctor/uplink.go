@@ -233,8 +233,8 @@ func (l *uplink) addService(answers *bool, now time.Time) {
 	}
 }
 
-// report returns the connection as other nodes get it. For is never 0, which is what an older version
-// reports.
+// report returns the connection as other nodes get it. For is never 0, which means that a node
+// has not checked.
 func (l *uplink) report(now time.Time) core.Uplink {
 	r := core.Uplink{Problem: l.problem, For: max(1, now.Sub(l.since)), Gateway: l.gateway}
 	if !l.unreached.IsZero() {

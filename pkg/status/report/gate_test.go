@@ -14,7 +14,7 @@ import (
 // restartingVMs returns a cluster on which `keepone opennebula setup` has run.
 func restartingVMs() api.Snapshot {
 	s := statustest.Healthy()
-	s.State.Level = core.LevelPatience
+	s.State.Level = core.OldestLevel
 	s.State.Tables = map[core.TableName]map[string]core.Row{core.TableOpenNebulaSetups: {"front": {Value: "{}"}}}
 	return s
 }

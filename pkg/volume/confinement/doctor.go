@@ -43,8 +43,8 @@ type collector struct {
 	call  func(ctx context.Context, node core.NodeName, method string, request, response any) error
 }
 
-// checks returns a line for each node that uses AppArmor. A member that does not respond, or that runs an
-// older version, gets none: doctor has other lines for both.
+// checks returns a line for each node that uses AppArmor. A member that does not respond gets none, because
+// doctor has another line for it.
 func (d collector) checks(ctx context.Context) []api.Check {
 	ctx, cancel := clock.WithTimeout(ctx, statusTimeout)
 	defer cancel()

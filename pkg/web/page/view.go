@@ -159,7 +159,6 @@ func (v *View) SetCloud(cloud Cloud, snapshot api.Snapshot) {
 		}
 		v.Cloud.IsExpected = true
 		grant := state.Services[name].Grant
-		hasBasis := reading.Report.Basis != "" // an older holder sends none
 		switch {
 		case !snapshot.Facts.Quorum:
 			reading.Problem = "the cluster has no quorum"
@@ -168,7 +167,7 @@ func (v *View) SetCloud(cloud Cloud, snapshot api.Snapshot) {
 		case reading.Problem != "":
 		case cloud.Problem != "":
 			reading.Problem = cloud.Problem
-		case hasBasis && reading.Report.Basis != opennebula.ProtectionBasis(state, name):
+		case reading.Report.Basis != opennebula.ProtectionBasis(state, name):
 			reading.Problem = "the cluster has changed since then"
 		case snapshot.Facts.At.Sub(reading.At) > maxReadingAge:
 			reading.Problem = "OpenNebula is being read"

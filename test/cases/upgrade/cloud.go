@@ -46,8 +46,7 @@ func (u *upgrade) upgradeCloud(ctx context.Context, s *cloud.Estate) error {
 // upgradeAll upgrades one node after the other, finalizes, and repeats the setup. It returns an error if the history has lost
 // an event, or has a new one that tells of an interruption.
 func (u *upgrade) upgradeAll(ctx context.Context) error {
-	before, err := u.stored(ctx)
-	if err != nil {
+	if err := u.readStored(ctx); err != nil {
 		return err
 	}
 	for _, n := range u.Nodes() {
@@ -61,14 +60,14 @@ func (u *upgrade) upgradeAll(ctx context.Context) error {
 	if err := u.Says(ctx, u.AnyUp(), []string{"opennebula", "setup", harness.Service}); err != nil {
 		return err
 	}
-	if err := u.kept(ctx, before); err != nil {
+	if err := u.kept(ctx); err != nil {
 		return err
 	}
 	history, err := u.History(ctx, u.AnyUp())
 	if err != nil {
 		return err
 	}
-	for _, e := range history[len(before.history):] {
+	for _, e := range history[len(u.before.history):] {
 		if e.Epoch != 0 || e.Kind == "node" || e.Kind == "fence" {
 			return fmt.Errorf("the upgrade has disturbed a service or a node: %+v", e)
 		}

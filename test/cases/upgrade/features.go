@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// features is what a release has stored for the features of the levels 11 and 12.
+// features is what a release has stored.
 type features struct {
 	phone    *harness.Phone    // the target of notifications
 	webToken string            // with the role view

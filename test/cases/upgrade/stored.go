@@ -29,6 +29,11 @@ type stored struct {
 	epoch    uint64 // in the image's metadata
 }
 
+func (u *upgrade) readStored(ctx context.Context) (err error) {
+	u.before, err = u.stored(ctx)
+	return err
+}
+
 func (u *upgrade) stored(ctx context.Context) (s stored, err error) {
 	s.files = map[string]string{}
 	for _, n := range u.Nodes() {
@@ -68,7 +73,8 @@ func isTemporaryMemberList(path string) bool {
 
 // kept returns an error unless everything stored earlier is there: files unchanged, the document
 // as expected, the history with every event, and an epoch that is not lower.
-func (u *upgrade) kept(ctx context.Context, before stored) error {
+func (u *upgrade) kept(ctx context.Context) error {
+	before := u.before
 	now, err := u.stored(ctx)
 	if err != nil {
 		return err

@@ -21,54 +21,16 @@ const (
 	newDir = "new" // of this version
 )
 
-// The levels of the releases that introduced what the cases use.
-const (
-	levelOfFirstRelease = 6
-	levelOfBatteries    = 15 // and rolls
-	levelOfWakeOnLAN    = 16
-	levelOfAutoMapper   = 18
-)
-
 // release is a released commit, from which a cluster can be upgraded (docs/dev/formats.md).
 type release released.Release
 
-// firstReleaseWith returns the oldest release that has a level.
-func firstReleaseWith(level int) release {
-	all := released.All()
-	return release(all[slices.IndexFunc(all, func(r released.Release) bool { return r.Level >= level })])
-}
-
-// hasFeatures reports whether the release has snapshots, backups, notifications and the web page.
-func (r release) hasFeatures() bool { return r.Level > levelOfFirstRelease }
-
-// unknownSetting returns a function that adds a setting to a document at which the release's members would halt. It
-// returns nil if this version has no such setting.
-func (r release) unknownSetting() func(document string) string {
-	switch {
-	case r.Level < levelOfWakeOnLAN:
-		return withWakeOnLAN
-	case r.Level < levelOfAutoMapper:
-		return withAutoMapper
-	}
-	return nil
-}
-
-// rollingUpgrade is the case for a release.
-func (r release) rollingUpgrade(ctx context.Context, t *lab.T) error {
-	u := &upgrade{from: r}
-	return errors.Join(u.run(ctx, t.Lab), harness.OneWriter(t.Lab))
-}
-
-func withWakeOnLAN(document string) string {
-	return strings.Replace(document, "[[node]]\n", "[[node]]\nwake_on_lan = \"02:00:00:00:00:01\"\n", 1)
+// withNewSetting adds a setting at which the members of the previous release would halt.
+func withNewSetting(document string) string {
+	return strings.Replace(document, "[service.volume]", harness.NoBackups+"[service.volume]", 1)
 }
 
 func withLongerStart(document string) string {
 	return strings.Replace(document, `start_limit = "30s"`, `start_limit = "31s"`, 1)
-}
-
-func withAutoMapper(document string) string {
-	return strings.Replace(document, `mapper = "librbd"`, `mapper = "auto"`, 1)
 }
 
 // prepare puts the programs of the release and of this version into a lab's work folder.
@@ -88,73 +50,70 @@ type upgrade struct {
 	client  *lab.Client  // writes during the upgrade
 	written func() error // stops the client, and checks its records
 	made    features
+	before  stored
 }
 
-// run forms a cluster with the release's programs, and upgrades it node by node while a client
-// writes. Its logs are too short for a Raft snapshot, which needs 1024 entries: TestFirstDisk opens
-// one of the first release.
-func (u *upgrade) run(ctx context.Context, l *lab.Lab) error {
+// nodeByNode forms a cluster with the programs of the previous release, and upgrades it node by node while a client
+// writes. Its logs are too short for a Raft snapshot: TestReleasedDisksOpenAndFinalize opens one of each release.
+func (u *upgrade) nodeByNode(ctx context.Context, l *lab.Lab) error {
 	// With a preference the order of candidates does not depend on the leader.
-	edits := []harness.Edit{func(c *harness.Cluster) {
+	prefer := func(c *harness.Cluster) {
 		c.Document = strings.Replace(c.Document, "[[service]]\n", "[[service]]\nprefer = [\"n1\", \"n2\"]\n", 1)
-	}}
-	if u.from.hasFeatures() {
-		stop, err := u.made.listen(ctx, l)
-		if err != nil {
-			return err
-		}
-		defer stop()
-		edits = append(edits, harness.Notified, dailySnapshots)
 	}
-	var err error
-	if u.Cluster, err = harness.Form(ctx, l, edits...); err != nil {
+	stop, err := u.made.listen(ctx, l)
+	if err != nil {
 		return err
 	}
-	defer func() {
-		if u.client != nil {
-			u.client.Stop()
-		}
-	}()
-	var before stored
-	hasFeatures := u.from.hasFeatures()
-	lacksSetting := u.from.unknownSetting() != nil
-	for _, step := range []struct {
-		name    string
-		applies bool
-		do      func(context.Context) error
-	}{
-		{"use the features of the release", hasFeatures, u.useFeatures},
-		{"read what is stored", true, func(ctx context.Context) (err error) { before, err = u.stored(ctx); return err }},
-		{"start the client", true, u.write},
-		{"upgrade the node that would take over", true, u.upgradeNext},
-		{"this version works with the volume of an older holder", hasFeatures, u.askOtherVersion},
-		{"failover from the release to this version", true, func(ctx context.Context) error { return u.failOverTo(ctx, true) }},
-		{"the release works with the volume of a newer holder", hasFeatures, u.askOtherVersion},
-		{"failover from this version to the release", true, func(ctx context.Context) error { return u.failOverTo(ctx, false) }},
-		{"upgrade the node that waits", true, u.upgradeIdle},
-		{"this version leads the release", true, func(ctx context.Context) error {
-			before.document = withLongerStart(before.document)
+	defer stop()
+	if u.Cluster, err = harness.Form(ctx, l, prefer, harness.Notified, dailySnapshots); err != nil {
+		return err
+	}
+	return u.runSteps(ctx, []step{
+		{"use the features of the release", u.useFeatures},
+		{"read what is stored", u.readStored},
+		{"start the client", u.write},
+		{"upgrade the node that would take over", u.upgradeNext},
+		{"this version works with the volume of an older holder", u.askOtherVersion},
+		{"failover from the release to this version", func(ctx context.Context) error { return u.failOverTo(ctx, true) }},
+		{"the release works with the volume of a newer holder", u.askOtherVersion},
+		{"failover from this version to the release", func(ctx context.Context) error { return u.failOverTo(ctx, false) }},
+		{"upgrade the node that waits", u.upgradeIdle},
+		{"this version leads the release", func(ctx context.Context) error {
+			u.before.document = withLongerStart(u.before.document)
 			return u.leadOlder(ctx)
 		}},
-		{"upgrade the holder under its running container", true, u.upgradeHolder},
-		{"a new setting is refused", lacksSetting, u.refuseNewSetting},
-		{"finalize", true, u.finalize},
-		{"what was stored", true, func(ctx context.Context) error { return u.kept(ctx, before) }},
-		{"start all nodes from their disks", true, u.coldStart},
-		{"what was stored, after the start", true, func(ctx context.Context) error { return u.kept(ctx, before) }},
-		{"what the client wrote", true, func(context.Context) error { return u.written() }},
-		{"what the features stored", hasFeatures, u.featuresWork},
-		{"a new setting is accepted", lacksSetting, u.applyNewSetting},
-	} {
-		if !step.applies {
-			continue
-		}
-		u.Logf("== %s", step.name)
-		if err := step.do(ctx); err != nil {
-			return fmt.Errorf("%s: %w", step.name, err)
+		{"upgrade the holder under its running container", u.upgradeHolder},
+		{"a new setting is refused", u.refuseNewSetting},
+		{"finalize", u.finalize},
+		{"what was stored", u.kept},
+		{"start all nodes from their disks", u.coldStart},
+		{"what was stored, after the start", u.kept},
+		{"what the client wrote", func(context.Context) error { return u.written() }},
+		{"what the features stored", u.featuresWork},
+		{"a new setting is accepted", u.applyNewSetting},
+	})
+}
+
+// step is a part of a case.
+type step struct {
+	name string
+	do   func(context.Context) error
+}
+
+func (u *upgrade) runSteps(ctx context.Context, steps []step) error {
+	for _, s := range steps {
+		u.Logf("== %s", s.name)
+		if err := s.do(ctx); err != nil {
+			return fmt.Errorf("%s: %w", s.name, err)
 		}
 	}
 	return nil
+}
+
+func (u *upgrade) stopClient() {
+	if u.client != nil {
+		u.client.Stop()
+	}
 }
 
 // write starts a client.
@@ -173,13 +132,20 @@ func awaitWhole(ctx context.Context, c *harness.Cluster) error {
 
 func (u *upgrade) isNew(n *lab.Node) bool { return slices.Contains(u.done, n) }
 
-// upgradeNode replaces a node's programs and restarts guard and daemon, as the package and the
-// manual do. Nothing moves, and the service answers all the time.
+// upgradeNode installs this version on a node. Nothing moves, and the service answers all the time.
 func (u *upgrade) upgradeNode(ctx context.Context, n *lab.Node) error {
 	holder, epoch, err := u.Holder(ctx, u.AnyUp())
 	if err != nil {
 		return err
 	}
+	if err := u.install(ctx, n); err != nil {
+		return err
+	}
+	return errors.Join(awaitWhole(ctx, u.Cluster), u.StaysAt(ctx, holder, epoch))
+}
+
+// install replaces a node's programs and restarts guard and daemon, as the package and the manual do.
+func (u *upgrade) install(ctx context.Context, n *lab.Node) error {
 	if err := n.InstallPrograms(newDir); err != nil {
 		return err
 	}
@@ -189,7 +155,7 @@ func (u *upgrade) upgradeNode(ctx context.Context, n *lab.Node) error {
 		}
 	}
 	u.done = append(u.done, n)
-	return errors.Join(awaitWhole(ctx, u.Cluster), u.StaysAt(ctx, holder, epoch))
+	return nil
 }
 
 func (u *upgrade) upgradeNext(ctx context.Context) error {
@@ -238,13 +204,6 @@ func (u *upgrade) failOverTo(ctx context.Context, newer bool) error {
 	if _, err := u.next(ctx, func(n *lab.Node) bool { return u.isNew(n) == newer }); err != nil {
 		return err
 	}
-	holder, _, err := u.Holder(ctx, u.AnyUp())
-	if err != nil {
-		return err
-	}
-	if err := u.keepNames(ctx, holder); err != nil {
-		return err
-	}
 	t, err := u.FailOver(ctx, harness.TakeoverBound, harness.PowerCut)
 	if err != nil {
 		return err
@@ -289,17 +248,6 @@ func (u *upgrade) lineUp(ctx context.Context, newer bool) (undrain func() error,
 		return err
 	}
 	return func() error { return each("undrain") }, each("drain", "--yes")
-}
-
-// keepNames sets the attribute on the records' folder that has the effect of the mount option
-// dirsync. The first release did not use that option, and without it a power cut can undo the last
-// acknowledged record.
-func (u *upgrade) keepNames(ctx context.Context, holder *lab.Node) error {
-	if u.from.Level > levelOfFirstRelease {
-		return nil
-	}
-	_, err := holder.Exec(ctx, "sh", "-c", "chattr +D $(dirname $(find "+harness.VolumeDir+"/rootfs -xdev -name one.db))")
-	return err
 }
 
 func (u *upgrade) upgradeIdle(ctx context.Context) error {
@@ -393,14 +341,8 @@ func (u *upgrade) finalize(ctx context.Context) error {
 // coldStart cuts the power of all nodes at once, compares their disks, and restores the power. It repeats that if the cut
 // has interrupted the replication of an entry.
 func (u *upgrade) coldStart(ctx context.Context) error {
-	holder, _, err := u.Holder(ctx, u.AnyUp())
-	if err != nil {
-		return err
-	}
-	if err := u.keepNames(ctx, holder); err != nil {
-		return err
-	}
 	const attempts = 3
+	var err error
 	for range attempts {
 		err = u.sameDisks(ctx)
 		if !errors.Is(err, errUnevenLogs) {
@@ -433,7 +375,7 @@ func (u *upgrade) powerCycleAll(ctx context.Context) error {
 // applyNewSetting applies a document with a setting that the release does not know.
 func (u *upgrade) applyNewSetting(ctx context.Context) error {
 	const file = "/tmp/new-setting.toml"
-	if err := u.Edit(ctx, u.Node(1), file, u.from.unknownSetting()); err != nil {
+	if err := u.Edit(ctx, u.Node(1), file, withNewSetting); err != nil {
 		return err
 	}
 	out, err := u.Keepone(ctx, u.Node(1), "config", "apply", "--yes", file)

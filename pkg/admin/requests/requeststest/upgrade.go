@@ -1,7 +1,6 @@
 package requeststest
 
 import (
-	"context"
 	"os"
 	"testing"
 
@@ -18,8 +17,6 @@ import (
 //   - a backup of the service one, which has a schedule, and a backup and a failure of the service two.
 type Upgrading struct {
 	OneMember
-	// Overtake makes the Finalize reach the log just before the next command.
-	Overtake bool
 }
 
 // NewUpgrading returns the cluster. The test must be in a package directly below pkg.
@@ -39,18 +36,7 @@ func NewUpgrading(t *testing.T) *Upgrading {
 // Finalize finalises the upgrade to this version.
 func (u *Upgrading) Finalize(t *testing.T) {
 	t.Helper()
-	if _, err := u.OneMember.Propose(t.Context(), core.Finalize{Level: core.Level}); err != nil {
+	if _, err := u.Propose(t.Context(), core.Finalize{Level: core.Level}); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// Propose implements requests.Cluster.
-func (u *Upgrading) Propose(ctx context.Context, c core.Command) (core.Outcome, error) {
-	if u.Overtake {
-		u.Overtake = false
-		if outcome, err := u.OneMember.Propose(ctx, core.Finalize{Level: core.Level}); err != nil {
-			return outcome, err
-		}
-	}
-	return u.OneMember.Propose(ctx, c)
 }

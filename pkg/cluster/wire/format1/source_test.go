@@ -21,7 +21,7 @@ const root = "../../../../"
 // sources returns the Go files of the product, without tests, by their paths.
 var sources = sync.OnceValues(func() (map[string]*ast.File, error) {
 	files := map[string]*ast.File{}
-	for _, dir := range []string{"pkg", "internal", "cmd", "fencing", "resource-agents"} {
+	for _, dir := range []string{"pkg", "cmd", "fencing", "resource-agents"} {
 		err := filepath.WalkDir(root+dir, func(path string, _ fs.DirEntry, err error) error {
 			if err == nil && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
 				files[strings.TrimPrefix(path, root)], err = parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// This file has how web tokens, deliveries of notifications and results of backups are kept below
-// level 15: each with its own commands, and its own field in State. Old logs and clusters with older
-// members need that. Nothing is added here: a feature keeps its data in a table.
+// This file replays how web tokens, deliveries of notifications and results of backups were kept below
+// level 15: each with its own commands, and its own field in State. Nothing proposes these commands,
+// and nothing is added here: a feature keeps its data in a table.
 //
 // State.Rows shows these fields as rows, so a feature reads them at every level in the same way.
 // The Finalize that reaches level 15 stores those rows, and empties the fields.
@@ -78,13 +78,12 @@ func (n *nextState) moveIntoTables() {
 	}
 }
 
-// checkBeforeTables returns an error unless the cluster is between a command's level and level 15. A
-// command that was overtaken by the Finalize is stale, so that its proposer repeats it as a SetRow.
+// checkBeforeTables returns an error unless the cluster is between a command's level and level 15.
 func (n *nextState) checkBeforeTables(level int) error {
 	switch {
 	case n.Level < level:
-		return ErrLevel // a member of an older version does not know the command
-	case n.HasTables():
+		return ErrLevel
+	case n.hasTables():
 		return fmt.Errorf("an upgrade was finalised: %w", ErrStale)
 	}
 	return nil
