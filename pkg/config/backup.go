@@ -10,132 +10,129 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The defaults of a backup schedule. They keep at least a month.
-const (
-	defaultBackupEvery = 24 * time.Hour
-	defaultBackupStart = "02:00"
-	defaultFullAfter   = 30
-	defaultBackupsKept = 2
-
-	timeOfDay = "15:04"
-)
+const timeOfDay = "15:04"
 
 // NoBackups is the value of `to` with which a cluster document declines backups of a service.
 const NoBackups = "none"
 
-var backupSettings = settingTable[core.BackupSpec]{name: "service.backup", diffPrefix: "backup: ", settings: []setting[core.BackupSpec]{
-	{
-		key: "to", kind: kindString, byDefault: isRequired, example: `"/mnt/nas/keepone"`,
-		about: "A directory that is mounted on several nodes, `rbd:POOL/IMAGE` or `restic:REPOSITORY`. " +
-			"Initialize it with `keepone volume backup SERVICE --to … --init`. " +
-			"`\"none\"` declines backups, so that the status does not ask for one",
-		value: func(b core.BackupSpec) any {
-			if b.Declined {
-				return NoBackups
-			}
-			return b.Place.String()
+// backupSettings declares [service.backup]. The defaults keep at least a month.
+func backupSettings(b *core.BackupSpec) settingTable {
+	return settingTable{name: "service.backup", diffPrefix: "backup: ", settings: []setting{
+		{
+			key: "to", isRequired: true, example: `"/mnt/nas/keepone"`,
+			field: specialField{
+				is:    kindString,
+				read:  func(at keyAt) { readDestination(at, b) },
+				value: func() any { return formatDestination(*b) },
+			},
+			about: "A directory that is mounted on several nodes, `rbd:POOL/IMAGE` or `restic:REPOSITORY`. " +
+				"Initialize it with `keepone volume backup SERVICE --to … --init`. " +
+				"`\"none\"` declines backups, so that the status does not ask for one",
+			effect: summarized,
 		},
-		effect: summarized,
-	},
-	{
-		key: "password_file", kind: kindPath, byDefault: isNone, example: `"/etc/keepone/restic"`,
-		about:  "File on each node that contains the restic repository's password",
-		value:  func(b core.BackupSpec) any { return b.Place.PasswordFile },
-		effect: EffectAtOnce,
-	},
-	{
-		key: "environment", kind: kindString, byDefault: isNone, example: `"B2_ACCOUNT_ID=a\nB2_ACCOUNT_KEY=b"`,
-		about:  "Environment variables for restic, one `NAME=VALUE` per line. Sealed",
-		value:  func(b core.BackupSpec) any { return sensitive(b.Place.Environment) },
-		effect: summarized,
-	},
-	{
-		key: "ceph_conf", kind: kindPath, byDefault: isNone, example: `"/etc/ceph/other.conf"`,
-		about:  "Configuration file on each node, if the target image is in another Ceph cluster",
-		value:  func(b core.BackupSpec) any { return b.Place.CephConf },
-		effect: EffectAtOnce,
-	},
-	{
-		key: "ceph_user", kind: kindString, byDefault: isNone, example: `"backup"`,
-		about:  "User in that Ceph cluster, without `client.`",
-		value:  func(b core.BackupSpec) any { return b.Place.CephUser },
-		effect: EffectAtOnce,
-	},
-	{
-		key: "every", kind: kindDuration, example: `"6h"`,
-		about:  "Interval between backups, 1 to 24 hours",
-		value:  func(b core.BackupSpec) any { return ifScheduled(b, b.Every) },
-		effect: summarized,
-	},
-	{
-		key: "start", kind: kindString, example: `"22:30"`,
-		about:  "Time of one of the backups, in UTC",
-		value:  func(b core.BackupSpec) any { return ifScheduled(b, formatStart(b.Start)) },
-		effect: summarized,
-	},
-	{
-		key: "full_after", kind: kindNumber, example: "6",
-		about:  "Incremental backups between two full backups, 0 to 1000",
-		value:  func(b core.BackupSpec) any { return ifScheduled(b, b.FullAfter) },
-		effect: summarized,
-	},
-	{
-		key: "keep", kind: kindNumber, example: "4",
-		about:  "Full backups to keep, each with its incremental backups",
-		value:  func(b core.BackupSpec) any { return ifScheduled(b, b.Keep) },
-		effect: summarized,
-	},
-}}
-
-// ifScheduled returns a value of the schedule, or nil if backups are declined.
-func ifScheduled(b core.BackupSpec, value any) any {
-	if b.Declined {
-		return nil
-	}
-	return value
+		{
+			key: "password_file", example: `"/etc/keepone/restic"`,
+			field:  stringField{to: &b.Place.PasswordFile, isPath: true},
+			about:  "File on each node that contains the restic repository's password",
+			effect: EffectAtOnce,
+		},
+		{
+			key: "environment", example: `"B2_ACCOUNT_ID=a\nB2_ACCOUNT_KEY=b"`,
+			field:  stringField{to: &b.Place.Environment, isSecret: true, check: checkEnvironment},
+			about:  "Environment variables for restic, one `NAME=VALUE` per line. Sealed",
+			effect: summarized,
+		},
+		{
+			key: "ceph_conf", example: `"/etc/ceph/other.conf"`,
+			field:  stringField{to: &b.Place.CephConf, isPath: true},
+			about:  "Configuration file on each node, if the target image is in another Ceph cluster",
+			effect: EffectAtOnce,
+		},
+		{
+			key: "ceph_user", example: `"backup"`,
+			field:  stringField{to: &b.Place.CephUser},
+			about:  "User in that Ceph cluster, without `client.`",
+			effect: EffectAtOnce,
+		},
+		{
+			key: "every", example: `"6h"`,
+			field:  durationField{to: &b.Every, byDefault: 24 * time.Hour, min: time.Hour},
+			about:  "Interval between backups, 1 to 24 hours",
+			effect: summarized,
+		},
+		{
+			key: "start", example: `"22:30"`,
+			field: specialField{
+				is:    kindString,
+				reset: func() { b.Start = 2 * time.Hour },
+				read:  func(at keyAt) { b.Start = readTimeOfDay(at) },
+				value: func() any { return formatStart(b.Start) },
+			},
+			about:  "Time of one of the backups, in UTC",
+			effect: summarized,
+		},
+		{
+			key: "full_after", example: "6",
+			field:  intField[int]{to: &b.FullAfter, byDefault: 30, min: 0, max: 1000},
+			about:  "Incremental backups between two full backups, 0 to 1000",
+			effect: summarized,
+		},
+		{
+			key: "keep", example: "4",
+			field:  intField[int]{to: &b.Keep, byDefault: 2, min: 1, max: 1000},
+			about:  "Full backups to keep, each with its incremental backups",
+			effect: summarized,
+		},
+	}}
 }
 
-func readBackup(s section) core.BackupSpec {
-	spec := core.BackupSpec{
-		Place: core.BackupPlace{
-			To:           s.required("to", "/mnt/nas/keepone"),
-			PasswordFile: s.str("password_file", ""),
-			Environment:  s.str("environment", ""),
-			CephConf:     s.str("ceph_conf", ""),
-			CephUser:     s.str("ceph_user", ""),
-		},
-		Every:     s.duration("every", defaultBackupEvery),
-		FullAfter: s.number("full_after", defaultFullAfter, 0, 1000),
-		Keep:      s.number("keep", defaultBackupsKept, 1, 1000),
+func readDestination(at keyAt, b *core.BackupSpec) {
+	b.Place.To, _ = at.text()
+	b.Declined = b.Place.To == NoBackups
+	if from, to := core.AddressPassword(b.Place.To); to > 0 && b.Place.To[from:to] == core.HiddenPassword {
+		at.refuse(": its password is hidden. As root, run `keepone config show --document` and edit its output instead")
 	}
-	text := s.str("start", defaultBackupStart)
-	if spec.Place.To == NoBackups {
+}
+
+func formatDestination(b core.BackupSpec) string {
+	if b.Declined {
+		return NoBackups
+	}
+	return b.Place.String()
+}
+
+func checkEnvironment(at keyAt, text string) string {
+	if problem := environmentProblem(text); problem != "" {
+		at.refuse(": %s", problem)
+	}
+	return text
+}
+
+// readTimeOfDay returns the time since midnight.
+func readTimeOfDay(at keyAt) time.Duration {
+	text, ok := at.text()
+	start, err := time.Parse(timeOfDay, text)
+	if ok && err != nil {
+		at.refuse(` is %q: it must be a time such as "02:00"`, text)
+	}
+	return time.Duration(start.Hour())*time.Hour + time.Duration(start.Minute())*time.Minute
+}
+
+func readBackup(s section) (spec core.BackupSpec) {
+	backupSettings(&spec).read(s)
+	if spec.Declined {
 		refuseSchedule(s)
 		return core.BackupSpec{Declined: true}
 	}
 	if err := spec.Place.Check(); err != nil && spec.Place.To != "" {
 		s.problem("to", fmt.Sprintf("%s: %v", s.fullKey("to"), err))
 	}
-	if from, to := core.AddressPassword(spec.Place.To); to > 0 && spec.Place.To[from:to] == core.HiddenPassword {
-		s.problem("to", s.fullKey("to")+": its password is hidden. As root, run `keepone config show --document` and edit its output instead")
-	}
-	if problem := environmentProblem(spec.Place.Environment); problem != "" {
-		s.problem("environment", s.fullKey("environment")+": "+problem)
-	}
-	if spec.Every < time.Hour {
-		s.problem("every", fmt.Sprintf("%s is %s: it must be at least 1h", s.fullKey("every"), phrase.DurationSetting(spec.Every)))
-	}
-	start, err := time.Parse(timeOfDay, text)
-	if err != nil {
-		s.problem("start", fmt.Sprintf("%s is %q: it must be a time such as \"02:00\"", s.fullKey("start"), text))
-	}
-	spec.Start = time.Duration(start.Hour())*time.Hour + time.Duration(start.Minute())*time.Minute
 	return spec
 }
 
 // refuseSchedule reports each key that has no effect because backups are declined.
 func refuseSchedule(s section) {
-	for _, setting := range backupSettings.settings {
+	for _, setting := range backupSettings(&core.BackupSpec{}).settings {
 		if setting.key != "to" && s.has(setting.key) {
 			s.problem(setting.key, fmt.Sprintf("%s has no effect with to = %q: remove it, or name a destination", s.fullKey(setting.key), NoBackups))
 		}

@@ -63,10 +63,7 @@ func TestSealPlace(t *testing.T) {
 	}
 	plain := parse(withRestic, false).Services[0].Backup.Place
 	text, err := SealPasswords(withRestic, reversible)
-	if err != nil || !strings.Contains(text, "keepone:hunter2@") || strings.Contains(text, "hunter3") || core.LevelOf(core.Configure{Spec: parse(text, true)}) < 14 {
-		t.Fatalf("%v:\n%s", err, text)
-	}
-	if text, err = SealAddresses(text, reversible); err != nil || strings.Contains(text, "hunter") || !strings.Contains(text, `@nas:8000/one" # the attic`) {
+	if err != nil || strings.Contains(text, "hunter") || !strings.Contains(text, `@nas:8000/one" # the attic`) {
 		t.Fatalf("%v:\n%s", err, text)
 	}
 	spec := parse(text, true)
@@ -94,24 +91,6 @@ func TestSealPlace(t *testing.T) {
 	} {
 		if strings.Contains(shown, "hunter") {
 			t.Errorf("%s has a password:\n%s", what, shown)
-		}
-	}
-}
-
-// TestLevelOfPlace: a document with a plain-text password stays valid for members of an older version.
-func TestLevelOfPlace(t *testing.T) {
-	text, _, _ := strings.Cut(withRestic, "environment")
-	for _, c := range []struct {
-		seal  func(string, func(string) (string, error)) (string, error)
-		level int
-	}{{SealPasswords, 11}, {SealAddresses, 14}} {
-		text, err := c.seal(text, reversible)
-		if err != nil {
-			t.Fatal(err)
-		}
-		spec, err := Parse(text, Options{File: "c.toml", Sealed: true, FormerDefaults: true})
-		if got := core.LevelOf(core.Configure{Spec: spec}); err != nil || got != c.level {
-			t.Errorf("level %d, want %d: %v", got, c.level, err)
 		}
 	}
 }

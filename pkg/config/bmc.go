@@ -1,85 +1,90 @@
 package config
 
 import (
-	"fmt"
 	"net"
 	"net/netip"
 	"regexp"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
-var bmcSettings = settingTable[core.BMCSpec]{name: "node.bmc", diffPrefix: "BMC ", settings: []setting[core.BMCSpec]{
-	{
-		key: "address", kind: kindString, byDefault: isRequired, example: `"10.1.0.101"`,
-		about:  "Host name or IP address. Add `:PORT` if the port is not 623, or if the BMC shares its node's address",
-		value:  func(b core.BMCSpec) any { return b.Address },
-		effect: EffectAtOnce, consequence: "it is used after the identity of the BMC is checked",
-	},
-	{
-		key: "user", kind: kindString, byDefault: isRequired, example: `"keepone"`,
-		about:  "IPMI user with the OPERATOR privilege",
-		value:  func(b core.BMCSpec) any { return b.User },
-		effect: EffectAtOnce,
-	},
-	{
-		key: "password", kind: kindString, byDefault: isRequired, example: `"secret"`,
-		about:  "At most 20 bytes; some BMCs store only 16. Sealed",
-		value:  func(b core.BMCSpec) any { return sensitive(b.Password) },
-		effect: EffectAtOnce,
-	},
-	{
-		key: "cipher_suite", kind: kindNumber, example: "17",
-		about:  "3, 8 or 17. The other suites do not both sign and encrypt",
-		value:  func(b core.BMCSpec) any { return b.CipherSuite },
-		effect: EffectAtOnce, label: "cipher suite",
-	},
-	{
-		key: "guid", kind: kindString, byDefault: isNone, example: `"4c4c4544004a3310804bb4c04f565931"`,
-		about:  "GUID that the BMC must report, which detects swapped addresses. Omit it if several BMCs report the same one",
-		value:  func(b core.BMCSpec) any { return b.GUID },
-		effect: EffectAtOnce, label: "GUID", consequence: "it is used after the identity of the BMC is checked",
-	},
-	{
-		key: "kg_key", kind: kindString, byDefault: isNone, example: `"0x4b67"`,
-		about:  "The BMC's key K_g: text, or `0x` and hexadecimal digits. Sealed",
-		value:  func(b core.BMCSpec) any { return sensitive(b.Key) },
-		effect: EffectAtOnce,
-	},
-}}
-
-func readBMC(s section) *core.BMCSpec {
-	return &core.BMCSpec{
-		Address:     readBMCAddress(s),
-		User:        s.required("user", "admin"),
-		Password:    s.str("password", ""),
-		CipherSuite: readCipherSuite(s),
-		GUID:        s.str("guid", ""),
-		Key:         s.str("kg_key", ""),
-	}
+func bmcSettings(b *core.BMCSpec) settingTable {
+	return settingTable{name: "node.bmc", diffPrefix: "BMC ", settings: []setting{
+		{
+			key: "address", isRequired: true, example: `"10.1.0.101"`,
+			field:  stringField{to: &b.Address, check: checkBMCAddress},
+			about:  "Host name or IP address. Add `:PORT` if the port is not 623, or if the BMC shares its node's address",
+			effect: EffectAtOnce, consequence: "it is used after the identity of the BMC is checked",
+		},
+		{
+			key: "user", isRequired: true, example: `"keepone"`,
+			field:  stringField{to: &b.User},
+			about:  "IPMI user with the OPERATOR privilege",
+			effect: EffectAtOnce,
+		},
+		{
+			key: "password", isRequired: true, example: `"secret"`,
+			field:  stringField{to: &b.Password, isSecret: true, check: checkBMCPassword},
+			about:  "At most 20 bytes; some BMCs store only 16. Sealed",
+			effect: EffectAtOnce,
+		},
+		{
+			key: "cipher_suite", example: "17",
+			field:  cipherSuite{intField[int]{to: &b.CipherSuite, byDefault: 3, min: 0, max: 17}},
+			about:  "3, 8 or 17. The other suites do not both sign and encrypt",
+			effect: EffectAtOnce, label: "cipher suite",
+		},
+		{
+			key: "guid", example: `"4c4c4544004a3310804bb4c04f565931"`,
+			field:  stringField{to: &b.GUID},
+			about:  "GUID that the BMC must report, which detects swapped addresses. Omit it if several BMCs report the same one",
+			effect: EffectAtOnce, label: "GUID", consequence: "it is used after the identity of the BMC is checked",
+		},
+		{
+			key: "kg_key", example: `"0x4b67"`,
+			field:  stringField{to: &b.Key, isSecret: true, check: checkBMCKey},
+			about:  "The BMC's key K_g: text, or `0x` and hexadecimal digits. Sealed",
+			effect: EffectAtOnce,
+		},
+	}}
 }
 
-func readBMCAddress(s section) string {
-	address := s.required("address", "10.0.9.1")
+func checkBMCAddress(at keyAt, address string) string {
 	host := address
 	if h, _, err := net.SplitHostPort(address); err == nil {
 		host = h
 	}
-	if address != "" && (host == "" || !isHostName(host)) {
-		s.problem("address", fmt.Sprintf("%s is %q: it must be a host or host:port", s.fullKey("address"), address))
+	if host == "" || !isHostName(host) {
+		at.refuse(" is %q: it must be a host or host:port", address)
 	}
 	return address
 }
 
-// readCipherSuite accepts only suites with which a BMC signs and encrypts. With the others, any
-// machine on the network could report a node as off (I3).
-func readCipherSuite(s section) int {
-	suite := s.number("cipher_suite", 3, 0, 17)
-	if suite != 3 && suite != 8 && suite != 17 {
-		s.problem("cipher_suite", fmt.Sprintf("%s is %d: it must be 3, 8 or 17. With the others, any machine on the network could impersonate the BMC",
-			s.fullKey("cipher_suite"), suite))
+func checkBMCPassword(at keyAt, password string) string {
+	if n := len(password); n > maxBMCPassword && !strings.HasPrefix(password, SealedPrefix) {
+		at.refuse(" has %d bytes: IPMI 2.0 allows at most %d", n, maxBMCPassword)
 	}
-	return suite
+	return password
+}
+
+func checkBMCKey(at keyAt, key string) string {
+	if _, err := ipmi.ParseKey(key); err != nil && !strings.HasPrefix(key, SealedPrefix) {
+		at.refuse(" must be a string of up to 20 bytes, or 0x and up to 40 hexadecimal digits")
+	}
+	return key
+}
+
+// cipherSuite accepts only suites with which a BMC signs and encrypts. With the others, any machine on the network could
+// report a node as off (I3).
+type cipherSuite struct{ intField[int] }
+
+func (f cipherSuite) parse(at keyAt) {
+	f.intField.parse(at)
+	if suite := *f.to; suite != 3 && suite != 8 && suite != 17 {
+		at.refuse(" is %d: it must be 3, 8 or 17. With the others, any machine on the network could impersonate the BMC", suite)
+	}
 }
 
 // isHostName reports whether host is an IP address, or contains only the characters of a DNS name.

@@ -20,49 +20,67 @@ const minCacheSize = 64 << 20
 // volumeGroupName matches the names that LVM allows.
 var volumeGroupName = regexp.MustCompile(`^[A-Za-z0-9+_.][A-Za-z0-9+_.-]{0,62}$`)
 
-var cacheSettings = settingTable[core.CacheSpec]{name: "service.volume.cache", diffPrefix: "cache: ", settings: []setting[core.CacheSpec]{
-	{
-		key: "volume_group", kind: kindString, byDefault: isRequired, example: `"ssd"`,
-		about:  "LVM volume group, with the same name on every node that has one",
-		value:  func(c core.CacheSpec) any { return c.Group },
-		effect: summarized,
-	},
-	{
-		key: "size", kind: kindSize, byDefault: isRequired, example: `"20G"`,
-		about:  "At least `\"64M\"`",
-		value:  func(c core.CacheSpec) any { return phrase.SizeSetting(c.Size) },
-		effect: summarized,
-	},
-	{
-		key: "mode", kind: kindString, example: `"writethrough"`,
-		about:  "The only mode: a write is acknowledged once it is in Ceph",
-		value:  func(core.CacheSpec) any { return cacheModeWriteThrough },
-		effect: summarized,
-	},
-}}
+func cacheSettings(c *core.CacheSpec) settingTable {
+	return settingTable{name: "service.volume.cache", diffPrefix: "cache: ", settings: []setting{
+		{
+			key: "volume_group", isRequired: true, example: `"ssd"`,
+			field:  stringField{to: &c.Group, check: checkVolumeGroup},
+			about:  "LVM volume group, with the same name on every node that has one",
+			effect: summarized,
+		},
+		{
+			key: "size", isRequired: true, example: `"20G"`,
+			field: specialField{
+				is:    kindSize,
+				read:  func(at keyAt) { c.Size = readCacheSize(at) },
+				value: func() any { return phrase.SizeSetting(c.Size) },
+			},
+			about:  "At least `\"64M\"`",
+			effect: summarized,
+		},
+		{
+			key: "mode", example: `"writethrough"`,
+			field:  specialField{is: kindString, read: checkCacheMode, value: func() any { return cacheModeWriteThrough }},
+			about:  "The only mode: a write is acknowledged once it is in Ceph",
+			effect: summarized,
+		},
+	}}
+}
 
-func readCache(s section, mapper string) core.CacheSpec {
-	cache := core.CacheSpec{Group: s.required("volume_group", "ssd")}
-	if cache.Group != "" && !volumeGroupName.MatchString(cache.Group) {
-		s.problem("volume_group", fmt.Sprintf("%s is %q: that is not a valid LVM volume group name", s.fullKey("volume_group"), cache.Group))
+func checkVolumeGroup(at keyAt, name string) string {
+	if !volumeGroupName.MatchString(name) {
+		at.refuse(" is %q: that is not a valid LVM volume group name", name)
 	}
-	if text := s.required("size", "20G"); text != "" {
-		size, err := ParseSize(text)
-		switch {
-		case err != nil:
-			s.problem("size", fmt.Sprintf("%s: %v", s.fullKey("size"), err))
-		case size < minCacheSize:
-			s.problem("size", fmt.Sprintf("%s is %s: it must be at least %s", s.fullKey("size"), text, phrase.SizeSetting(minCacheSize)))
-		}
-		cache.Size = size
+	return name
+}
+
+func readCacheSize(at keyAt) uint64 {
+	text, ok := at.text()
+	if !ok {
+		return 0
 	}
-	if s.str("mode", cacheModeWriteThrough) == "writeback" {
-		// I8: acknowledged data would be on a disk that is lost with its node.
-		s.problem("mode", fmt.Sprintf("%s is \"writeback\": a failover would lose data that is only in the cache. "+
-			"Use %q, or leave mode out", s.fullKey("mode"), cacheModeWriteThrough))
-	} else {
-		s.oneOf("mode", cacheModeWriteThrough, cacheModeWriteThrough)
+	size, err := ParseSize(text)
+	switch {
+	case err != nil:
+		at.refuse(": %v", err)
+	case size < minCacheSize:
+		at.refuse(" is %s: it must be at least %s", text, phrase.SizeSetting(minCacheSize))
 	}
+	return size
+}
+
+func checkCacheMode(at keyAt) {
+	switch mode, ok := at.text(); {
+	case !ok || mode == cacheModeWriteThrough:
+	case mode == "writeback": // I8: acknowledged data would be on a disk that is lost with its node
+		at.refuse(" is %q: a failover would lose data that is only in the cache. Use %q, or leave mode out", mode, cacheModeWriteThrough)
+	default:
+		at.refuse(" is %q: it must be one of %s", mode, cacheModeWriteThrough)
+	}
+}
+
+func readCache(s section, mapper string) (cache core.CacheSpec) {
+	cacheSettings(&cache).read(s)
 	if mapper != core.MapperKernel && mapper != core.MapperAuto {
 		s.problem("", fmt.Sprintf("%s needs mapper = \"krbd\" or \"auto\", and mapper is %q", s.path, mapper))
 	}
@@ -80,7 +98,7 @@ func formatCache(c core.CacheSpec) string {
 func ParseSize(text string) (uint64, error) {
 	wrong := fmt.Errorf("%q is not a size: write a whole number with M, G or T, such as 20G", text)
 	if plain := strings.Join(strings.Fields(text), ""); plain != text {
-		if size, err := ParseSize(plain); err == nil { // not accepted, because older versions refuse the blank
+		if size, err := ParseSize(plain); err == nil { // not accepted, because the previous release refuses the blank
 			wrong = fmt.Errorf("%q is not a size: write %s", text, phrase.SizeSetting(size))
 		}
 		return 0, wrong

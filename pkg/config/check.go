@@ -14,9 +14,8 @@ func checkDocument(r *reader, doc document, opts Options) {
 	checkTiming(doc)
 	checkMembers(doc, opts)
 	checkUnique(r, doc)
-	checkPasswords(doc, opts)
-	checkNotify(r, doc, opts)
-	checkPowerTable(r, doc, opts)
+	checkNotify(r, doc)
+	checkPowerTable(r, doc)
 	checkLUNs(doc)
 	for _, service := range doc.services {
 		checkPlacement(r, doc, service)
@@ -30,9 +29,6 @@ func checkMembers(doc document, opts Options) {
 	for _, node := range doc.nodes {
 		if !node.Witness {
 			eligible++
-		}
-		if len(node.Links) == 0 && len(node.links) == 0 {
-			node.at.problem("links", fmt.Sprintf("node %s has no links: links = [\"10.0.0.1\"]", node.Name))
 		}
 		if len(node.Links) != len(doc.nodes[0].Links) && len(node.links) > 0 {
 			node.at.problem("links", fmt.Sprintf("node %s has %s and node %s has %s: each node needs one address for each link",
@@ -139,48 +135,6 @@ func checkUniqueService(r *reader, used uniqueValues, service servicePart) {
 	}
 }
 
-// checkPasswords reports missing passwords, and plain-text ones where they must be sealed. No
-// message may contain a password.
-func checkPasswords(doc document, opts Options) {
-	check := func(s section, password, whose string) {
-		switch {
-		case password == "":
-			s.problem("password", whose+" has no password. Add password = \"...\". keepone seals it before it leaves this node")
-		case opts.Sealed && !strings.HasPrefix(password, SealedPrefix):
-			s.problem("password", whose+" has a plain-text password, but only sealed values may be replicated")
-		}
-	}
-	bmc := func(at section, password, whose string) {
-		check(at, password, whose)
-		if n := len(password); n > maxBMCPassword && !strings.HasPrefix(password, SealedPrefix) {
-			at.problem("password", fmt.Sprintf("%s has a password of %d bytes: IPMI 2.0 allows at most %d", whose, n, maxBMCPassword))
-		}
-	}
-	for _, node := range doc.nodes {
-		if node.at.has("bmc") {
-			bmc(node.at.table("bmc"), node.BMC.Password, fmt.Sprintf("the BMC of node %s", node.Name))
-		}
-		checkPowerSecrets(node.at, bmcOrEmpty(node.BMC), opts)
-	}
-	for _, host := range doc.hosts {
-		if host.at.has("bmc") {
-			bmc(host.at.table("bmc"), host.BMC.Password, fmt.Sprintf("the BMC of host %s", host.Name))
-		}
-		checkPowerSecrets(host.at, *host.BMC, opts)
-	}
-	for _, service := range doc.services {
-		for i, at := range service.at.list("probe") {
-			probe := service.Probes[i]
-			if probe.User != "" || probe.Password != "" {
-				check(at, probe.Password, fmt.Sprintf("the %s probe of service %s", probe.Kind, service.Name))
-				if probe.User == "" {
-					at.problem("user", fmt.Sprintf("the %s probe of service %s has no user", probe.Kind, service.Name))
-				}
-			}
-		}
-	}
-}
-
 // checkPlacement reports unknown nodes in a service, and a service that no node may run.
 func checkPlacement(r *reader, doc document, service servicePart) {
 	eligible := 0
@@ -216,7 +170,7 @@ func invalidPlacement(doc document, service servicePart, key string, name core.N
 
 // checkFenceable reports a fencing policy that one of the service's nodes can never fulfil.
 func checkFenceable(doc document, service servicePart) {
-	policy := doc.fencing
+	policy := doc.top.Fencing
 	if service.Policy != nil {
 		policy = *service.Policy
 	}

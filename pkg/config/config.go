@@ -153,6 +153,7 @@ func parse(text string, opts Options) (core.Spec, Problems) {
 		return core.Spec{}, r.problems.sorted()
 	}
 	r.hasFormerDefaults = opts.FormerDefaults
+	r.needsSealed = opts.Sealed
 	doc := readDocument(r)
 	checkDocument(r, doc, opts)
 	if opts.UserInput {

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -50,17 +49,13 @@ func (c Change) String() string {
 // and those that summarize several settings.
 func Diff(old, changed core.Spec) []Change {
 	d := &differ{}
-	identity, others := topSettings.split("cluster", "manager")
-	heartbeat, others := others.split("heartbeat_url")
 	if old.Cluster != "" {
-		identity.diff(d, old, changed)
-		timingSettings.diff(d, old.Timing, changed.Timing)
+		diffSettings(d, topSettings, old, changed)
+		diffSettings(d, timingSettings, old.Timing, changed.Timing)
 		d.policy(&old.Fencing, &changed.Fencing)
-		others.diff(d, old, changed)
-		pacemakerSettings.diff(d, old, changed)
+		diffSettings(d, pacemakerSettings, old, changed)
 	}
 	d.power(old.Power, changed.Power)
-	heartbeat.diff(d, old, changed)
 	d.targets(old.Notify, changed.Notify)
 	d.nodes(old, changed)
 	d.hosts(old, changed)
@@ -104,10 +99,6 @@ func formatValue(value any) string {
 		return none
 	case time.Duration:
 		return phrase.DurationSetting(value)
-	case netip.Addr:
-		if !value.IsValid() {
-			return none
-		}
 	}
 	return cmp.Or(strings.Trim(fmt.Sprint(value), "[]"), none)
 }
@@ -116,7 +107,7 @@ func formatValue(value any) string {
 func (d *differ) policy(old, changed *core.Policy) {
 	d.value("fencing", formatPolicy(old), formatPolicy(changed), EffectAtOnce, "also for fences that are open now")
 	if old != nil && changed != nil {
-		policySettings.diff(d, *old, *changed)
+		diffSettings(d, policySettings, *old, *changed)
 	}
 }
 
@@ -128,12 +119,10 @@ func (d *differ) power(old, changed *core.PowerSpec) {
 	d.value("power: user or password of a UPS", upsLogins(old), upsLogins(changed), EffectAtOnce, "")
 	if len(old.UPSes) == len(changed.UPSes) {
 		for i, ups := range changed.UPSes {
-			d.within("power: UPS "+ups.Name, func() { upsSettings.diff(d, old.UPSes[i], ups) })
+			d.within("power: UPS "+ups.Name, func() { diffSettings(d, upsSettings, old.UPSes[i], ups) })
 		}
 	}
-	onBattery, others := powerSettings.split("shed", "shed_after", "low_below", "low_after", "low_runtime", "low_delay")
-	onBattery.diff(d, *old, *changed)
-	others.diff(d, *old, *changed)
+	diffSettings(d, powerSettings, *old, *changed)
 }
 
 func (d *differ) targets(old, changed []core.NotifySpec) {
@@ -151,7 +140,7 @@ func (d *differ) targets(old, changed []core.NotifySpec) {
 			d.add(Change{Text: fmt.Sprintf("notify %s is new", target.Name), Effect: EffectAtOnce, Consequence: "`keepone notify test` sends a message"})
 			continue
 		}
-		d.within("notify "+target.Name, func() { notifySettings.diff(d, old[i], target) })
+		d.within("notify "+target.Name, func() { diffSettings(d, notifySettings, old[i], target) })
 	}
 }
 
@@ -164,7 +153,6 @@ func (d *differ) nodes(old, changed core.Spec) {
 			})
 		}
 	}
-	membership, others := nodeSettings.split("links", "witness")
 	for _, node := range changed.Nodes {
 		was := old.Node(node.Name)
 		if was == nil {
@@ -175,8 +163,7 @@ func (d *differ) nodes(old, changed core.Spec) {
 			continue
 		}
 		d.within("node "+string(node.Name), func() {
-			membership.diff(d, *was, node)
-			others.diff(d, *was, node)
+			diffSettings(d, nodeSettings, *was, node)
 			d.powerControl(bmcOrEmpty(was.BMC), bmcOrEmpty(node.BMC))
 		})
 	}
@@ -195,7 +182,7 @@ func (d *differ) hosts(old, changed core.Spec) {
 			continue
 		}
 		d.within("host "+string(host.Name), func() {
-			hostSettings.diff(d, *was, host)
+			diffSettings(d, hostSettings, *was, host)
 			d.powerControl(bmcOrEmpty(was.BMC), bmcOrEmpty(host.BMC))
 		})
 	}
@@ -203,10 +190,8 @@ func (d *differ) hosts(old, changed core.Spec) {
 
 // powerControl compares the BMC and the fence devices of a machine.
 func (d *differ) powerControl(old, changed core.BMCSpec) {
-	login, others := bmcSettings.split("address", "user", "password", "kg_key")
-	login.diff(d, old, changed)
+	diffSettings(d, bmcSettings, old, changed)
 	d.devices(old.Devices, changed.Devices)
-	others.diff(d, old, changed)
 }
 
 func (d *differ) devices(old, changed []core.FenceDevice) {
@@ -218,7 +203,7 @@ func (d *differ) devices(old, changed []core.FenceDevice) {
 	d.value("settings of its fence devices", sensitive(fmt.Sprint(old)), sensitive(fmt.Sprint(changed)), EffectAtOnce, "")
 	for i := range min(len(old), len(changed)) {
 		d.within(changed[i].Agent, func() {
-			deviceSettings.diff(d, deviceValues{FenceDevice: old[i]}, deviceValues{FenceDevice: changed[i]})
+			diffSettings(d, deviceSettings, deviceValues{FenceDevice: old[i]}, deviceValues{FenceDevice: changed[i]})
 		})
 	}
 }
@@ -245,26 +230,23 @@ func (d *differ) services(old, changed core.Spec) {
 }
 
 func (d *differ) oneService(old, changed core.ServiceSpec) {
-	placement, others := serviceSettings.split("nodes", "prefer")
 	d.volume(old.Volume, changed.Volume)
-	networkSettings.diff(d, old, changed)
+	diffSettings(d, networkSettings, old, changed)
 	d.probes(old.Probes, changed.Probes)
 	d.shares(old.Shares, changed.Shares)
-	placement.diff(d, old, changed)
+	diffSettings(d, serviceSettings, old, changed)
 	d.policy(old.Policy, changed.Policy)
 	d.backup(old.Backup, changed.Backup)
-	openNebulaSettings.diff(d, old, changed)
-	d.value("restart", formatRestart(old.Restart), formatRestart(changed.Restart), EffectAtOnce, "")
-	restartSettings.diff(d, old.Restart, changed.Restart)
-	others.diff(d, old, changed)
+	diffSettings(d, openNebulaSettings, old, changed)
+	diffSettings(d, restartSettings, old.Restart, changed.Restart)
 }
 
 func (d *differ) volume(old, changed core.VolumeSpec) {
 	d.value("volume", old.Name(), changed.Name(), EffectStopped, "")
-	volumeSettings.diff(d, old, changed)
+	diffSettings(d, volumeSettings, old, changed)
 	d.value("cache", formatCache(old.Cache), formatCache(changed.Cache), EffectNextStart, "a restart on the same node keeps the present cache")
-	cacheSettings.diff(d, old.Cache, changed.Cache)
-	snapshotSettings.diff(d, old.Snapshots, changed.Snapshots)
+	diffSettings(d, cacheSettings, old.Cache, changed.Cache)
+	diffSettings(d, snapshotSettings, old.Snapshots, changed.Snapshots)
 }
 
 func (d *differ) probes(old, changed []core.ProbeSpec) {
@@ -278,7 +260,7 @@ func (d *differ) probes(old, changed []core.ProbeSpec) {
 			before, after := shell.Join(was.Command...), shell.Join(changed[i].Command...)
 			d.value("arguments of probe "+was.Kind+":"+program, sensitive(before), sensitive(after), EffectAtOnce, "")
 		}
-		d.within("probe "+was.Kind, func() { probeSettings.diff(d, was, changed[i]) })
+		d.within("probe "+was.Kind, func() { diffSettings(d, probeSettings, was, changed[i]) })
 	}
 }
 
@@ -289,5 +271,5 @@ func (d *differ) backup(old, changed core.BackupSpec) {
 	}
 	d.value("password of the backup destination", sensitive(old.Place.To), sensitive(changed.Place.To), EffectAtOnce, "")
 	d.value("environment of restic", sensitive(old.Place.Environment), sensitive(changed.Place.Environment), EffectAtOnce, "")
-	backupSettings.diff(d, old, changed)
+	diffSettings(d, backupSettings, old, changed)
 }

@@ -17,84 +17,75 @@ const (
 	maxServiceName = 12
 )
 
-var topSettings = settingTable[core.Spec]{name: "", settings: []setting[core.Spec]{
-	{
-		key: "cluster", kind: kindString, byDefault: isRequired, example: `"garage"`,
-		about:  "Name of the cluster. It can't be changed",
-		value:  func(s core.Spec) any { return s.Cluster },
-		effect: EffectRefused, consequence: "every certificate contains the name",
-	},
-	{
-		key: "manager", kind: kindString, byDefault: `"keepone"`, example: `"pacemaker"`,
-		about:  "What starts, stops and moves the services: `\"keepone\"` or `\"pacemaker\"`",
-		value:  func(s core.Spec) any { return s.Manager },
-		effect: EffectMaintenance, consequence: "another program starts and stops the services",
-	},
-	{
-		key: "shots_per_hour", kind: kindNumber, example: "5",
-		about: "Maximum number of nodes that are powered off automatically per hour, 1 to 100. " +
-			"Standalone hosts are counted separately. `keepone fence` is not limited",
-		value:     func(s core.Spec) any { return s.PowerOffLimit() },
-		commented: true,
-		effect:    EffectAtOnce, consequence: "limit of automatic power-off",
-	},
-	{
-		key: "power_on", kind: kindBool, example: "true",
-		about: "Power a node or standalone host on again, once, after it was powered off automatically. " +
-			"`keepone init` writes `true`. No effect with Pacemaker",
-		value:     func(s core.Spec) any { return s.PowerOn },
-		commented: true,
-		effect:    EffectAtOnce, consequence: "for machines that keepone powers off automatically",
-	},
-	{
-		key: "heartbeat_url", kind: kindString, byDefault: isNone, example: `"https://hc.example.org/ping/1234"`,
-		about:     "URL that the leader requests every minute while the cluster is healthy. Sealed",
-		value:     func(s core.Spec) any { return sensitive(s.HeartbeatURL) },
-		commented: true,
-		effect:    EffectAtOnce,
-	},
-}}
+func topSettings(s *core.Spec) settingTable {
+	return settingTable{name: "", settings: []setting{
+		{
+			key: "cluster", isRequired: true, example: `"garage"`,
+			field:  dnsName(&s.Cluster, maxNodeName),
+			about:  "Name of the cluster. It can't be changed",
+			effect: EffectRefused, consequence: "every certificate contains the name",
+		},
+		{
+			key: "manager", example: `"pacemaker"`,
+			field: stringField{
+				to: (*string)(&s.Manager), byDefault: string(core.ManagerKeepone),
+				oneOf: []string{string(core.ManagerKeepone), string(core.ManagerPacemaker)},
+			},
+			about:  "What starts, stops and moves the services: `\"keepone\"` or `\"pacemaker\"`",
+			effect: EffectMaintenance, consequence: "another program starts and stops the services",
+		},
+		{
+			key: "shots_per_hour", example: "5",
+			field: intField[int]{to: &s.PowerOffsPerHour, byDefault: core.DefaultPowerOffLimit, min: 1, max: 100, storesDefaultAsZero: true},
+			about: "Maximum number of nodes that are powered off automatically per hour, 1 to 100. " +
+				"Standalone hosts are counted separately. `keepone fence` is not limited",
+			commented: true,
+			effect:    EffectAtOnce, consequence: "limit of automatic power-off",
+		},
+		{
+			key: "power_on", example: "true",
+			field: boolField{to: &s.PowerOn},
+			about: "Power a node or standalone host on again, once, after it was powered off automatically. " +
+				"`keepone init` writes `true`. No effect with Pacemaker",
+			commented: true,
+			effect:    EffectAtOnce, consequence: "for machines that keepone powers off automatically",
+		},
+		{
+			key: "heartbeat_url", example: `"https://hc.example.org/ping/1234"`,
+			field:     stringField{to: &s.HeartbeatURL, isSecret: true, check: checkHeartbeatURL},
+			about:     "URL that the leader requests every minute while the cluster is healthy. Sealed",
+			commented: true,
+			effect:    EffectAtOnce,
+		},
+	}}
+}
 
-var pacemakerSettings = settingTable[core.Spec]{name: "pacemaker", diffPrefix: "pacemaker.", settings: []setting[core.Spec]{
-	{
-		key: "client_scope", kind: kindBool, example: "true",
-		about:     "Let Pacemaker count a node as fenced once its storage clients are cut off, provided that it runs only keepone's resources",
-		value:     func(s core.Spec) any { return s.ClientScope },
-		commented: true,
-		effect:    EffectAtOnce, consequence: "whether Pacemaker may count a node as fenced once its storage is cut off",
-	},
-}}
+func pacemakerSettings(s *core.Spec) settingTable {
+	return settingTable{name: "pacemaker", diffPrefix: "pacemaker.", settings: []setting{
+		{
+			key: "client_scope", example: "true",
+			field:     boolField{to: &s.ClientScope},
+			about:     "Let Pacemaker count a node as fenced once its storage clients are cut off, provided that it runs only keepone's resources",
+			commented: true,
+			effect:    EffectAtOnce, consequence: "whether Pacemaker may count a node as fenced once its storage is cut off",
+		},
+	}}
+}
 
 // document is a cluster document with the positions of its parts.
 type document struct {
-	root             section
-	cluster          string
-	manager          core.Manager
-	timing           core.Timing
-	fencing          core.Policy
-	clientScope      bool // [pacemaker] client_scope
-	powerOffsPerHour int
-	powerOn          bool
-	heartbeatURL     string
-	notify           []notifyPart
-	power            powerPart
-	nodes            []nodePart
-	hosts            []hostPart
-	services         []servicePart
+	root     section
+	top      core.Spec // without the parts below
+	notify   []notifyPart
+	power    powerPart
+	nodes    []nodePart
+	hosts    []hostPart
+	services []servicePart
 }
 
 func (d document) spec() core.Spec {
-	spec := core.Spec{
-		Cluster:          d.cluster,
-		Manager:          d.manager,
-		Timing:           d.timing,
-		Fencing:          d.fencing,
-		ClientScope:      d.clientScope,
-		PowerOffsPerHour: d.powerOffsPerHour,
-		PowerOn:          d.powerOn,
-		HeartbeatURL:     d.heartbeatURL,
-		Power:            d.power.PowerSpec,
-	}
+	spec := d.top
+	spec.Power = d.power.PowerSpec
 	for _, target := range d.notify {
 		spec.Notify = append(spec.Notify, target.NotifySpec)
 	}
@@ -112,27 +103,11 @@ func (d document) spec() core.Spec {
 
 func readDocument(r *reader) document {
 	root := r.section()
-	doc := document{
-		root:    root,
-		cluster: root.label("cluster", maxNodeName),
-		manager: core.Manager(root.oneOf("manager", string(core.ManagerKeepone),
-			string(core.ManagerKeepone), string(core.ManagerPacemaker))),
-		timing:  readTiming(root.table("timing")),
-		fencing: DefaultPolicy(),
-	}
-	if root.has("shots_per_hour") {
-		doc.powerOffsPerHour = root.number("shots_per_hour", core.DefaultPowerOffLimit, 1, 100)
-	}
-	doc.powerOn = root.boolean("power_on")
-	if root.has("fencing") {
-		doc.fencing = readPolicy(root.table("fencing"))
-	}
-	if root.has("pacemaker") {
-		at := root.table("pacemaker")
-		doc.clientScope = at.boolean("client_scope")
-		at.checkUnknownKeys()
-	}
-	doc.heartbeatURL = readHeartbeatURL(root)
+	doc := document{root: root}
+	topSettings(&doc.top).read(root)
+	timingSettings(&doc.top.Timing).read(root.table("timing"))
+	doc.top.Fencing = readPolicy(root.table("fencing"))
+	pacemakerSettings(&doc.top).read(root.table("pacemaker"))
 	doc.power = readPowerTable(root)
 	for _, at := range root.list("notify") {
 		doc.notify = append(doc.notify, readNotify(at))
@@ -144,8 +119,35 @@ func readDocument(r *reader) document {
 		doc.hosts = append(doc.hosts, readHost(at))
 	}
 	for _, at := range root.list("service") {
-		doc.services = append(doc.services, readService(at, doc.cluster))
+		doc.services = append(doc.services, readService(at, doc.top.Cluster))
 	}
 	root.checkUnknownKeys()
 	return doc
+}
+
+// documentTables returns the tables of a cluster document, in the order of the manual. Their fields point to new values.
+func documentTables() []settingTable {
+	return []settingTable{
+		topSettings(&core.Spec{}),
+		timingSettings(&core.Timing{}),
+		policySettings(&core.Policy{}),
+		pacemakerSettings(&core.Spec{}),
+		powerSettings(&core.PowerSpec{}),
+		upsSettings(&core.UPSSpec{}),
+		notifySettings(&core.NotifySpec{}),
+		nodeSettings(&core.NodeSpec{}),
+		bmcSettings(&core.BMCSpec{}),
+		deviceSettings(&deviceValues{}),
+		hostSettings(&core.HostSpec{}),
+		serviceSettings(&core.ServiceSpec{}),
+		volumeSettings(&core.VolumeSpec{}),
+		snapshotSettings(&core.SnapshotSpec{}),
+		cacheSettings(&core.CacheSpec{}),
+		backupSettings(&core.BackupSpec{}),
+		networkSettings(&core.ServiceSpec{}),
+		openNebulaSettings(&core.ServiceSpec{}),
+		restartSettings(&core.RestartSpec{}),
+		shareSettings(&core.ShareSpec{}),
+		probeSettings(&core.ProbeSpec{}),
+	}
 }

@@ -26,35 +26,35 @@ func EffectiveDocument(spec core.Spec) string {
 	w.line("#   %-6s lease: the node pauses its services. %s later the leader relies on that", phrase.DurationSetting(t.Lease), phrase.DurationSetting(t.LeaseMargin))
 	w.line("#   %-6s down: the node may be fenced", phrase.DurationSetting(t.Down))
 	w.line("")
-	topSettings.show(w, spec)
+	topSettings(&spec).show(w)
 	w.line("\n[timing]")
-	timingSettings.show(w, spec.Timing)
+	timingSettings(&spec.Timing).show(w)
 	w.line("\n[fencing]")
 	w.policy(spec.Fencing)
 	if spec.Manager == core.ManagerPacemaker {
 		w.line("\n[pacemaker]")
-		pacemakerSettings.show(w, spec)
+		pacemakerSettings(&spec).show(w)
 	}
 	if spec.Power != nil {
 		w.line("\n[power]")
-		powerSettings.show(w, *spec.Power)
+		powerSettings(spec.Power).show(w)
 		for _, ups := range spec.Power.UPSes {
 			w.line("[[power.ups]]")
-			upsSettings.show(w, ups)
+			upsSettings(&ups).show(w)
 		}
 	}
 	for _, target := range spec.Notify {
 		w.line("\n[[notify]]")
-		notifySettings.show(w, target)
+		notifySettings(&target).show(w)
 	}
 	for _, node := range spec.Nodes {
 		w.line("\n[[node]]")
-		nodeSettings.show(w, node)
+		nodeSettings(&node).show(w)
 		w.powerControl("node", bmcOrEmpty(node.BMC))
 	}
 	for _, host := range spec.Hosts {
 		w.line("\n[[host]]")
-		hostSettings.show(w, host)
+		hostSettings(&host).show(w)
 		w.powerControl("host", bmcOrEmpty(host.BMC))
 	}
 	for _, service := range spec.Services {
@@ -96,12 +96,10 @@ func (w *documentWriter) texts(key string, values []string) {
 }
 
 func (w *documentWriter) policy(p core.Policy) {
-	proofs, others := policySettings.split("require", "proofs")
-	proofs.show(w, p)
+	policySettings(&p).show(w)
 	if slices.Contains(p.Proofs, core.ProofWatchdog) {
 		w.line("# watchdog only counts once the storage client is cut off too")
 	}
-	others.show(w, p)
 }
 
 func texts[T ~string](values []T) []string {
@@ -124,7 +122,7 @@ func stringers[T fmt.Stringer](values []T) []string {
 func (w *documentWriter) powerControl(parent string, bmc core.BMCSpec) {
 	if bmc.Address != "" {
 		w.line("[%s.bmc]", parent)
-		bmcSettings.show(w, bmc)
+		bmcSettings(&bmc).show(w)
 	}
 	for i, device := range bmc.Devices {
 		values := deviceValues{FenceDevice: device}
@@ -132,7 +130,7 @@ func (w *documentWriter) powerControl(parent string, bmc core.BMCSpec) {
 			values.guid = bmc.GUID
 		}
 		w.line("[[%s.fence]]", parent)
-		deviceSettings.show(w, values)
+		deviceSettings(&values).show(w)
 		w.line("[%s.fence.options]", parent)
 		for _, key := range slices.Sorted(maps.Keys(device.Options)) {
 			value := device.Options[key]
@@ -148,33 +146,37 @@ func (w *documentWriter) powerControl(parent string, bmc core.BMCSpec) {
 
 func (w *documentWriter) service(s core.ServiceSpec) {
 	w.line("\n[[service]]")
-	serviceSettings.show(w, s)
+	serviceSettings(&s).show(w)
 	w.line("[service.volume]")
-	volumeSettings.show(w, s.Volume)
+	volumeSettings(&s.Volume).show(w)
 	if s.Volume.HasSnapshots() {
-		snapshotSettings.show(w, s.Volume.Snapshots)
+		snapshotSettings(&s.Volume.Snapshots).show(w)
 	}
 	if s.Volume.Cache != (core.CacheSpec{}) {
 		w.line("[service.volume.cache]")
-		cacheSettings.show(w, s.Volume.Cache)
+		cacheSettings(&s.Volume.Cache).show(w)
 	}
 	w.line("[service.network]")
-	networkSettings.show(w, s)
+	networkSettings(&s).show(w)
 	if s.Backup != (core.BackupSpec{}) {
 		w.line("[service.backup]")
-		backupSettings.show(w, s.Backup)
+		backup := backupSettings(&s.Backup)
+		if s.Backup.Declined {
+			backup = backup.only("to")
+		}
+		backup.show(w)
 	}
 	w.line("[service.opennebula]")
-	openNebulaSettings.show(w, s)
+	openNebulaSettings(&s).show(w)
 	w.line("[service.restart]")
-	restartSettings.show(w, s.Restart)
+	restartSettings(&s.Restart).show(w)
 	if s.Policy != nil {
 		w.line("[service.fencing]")
 		w.policy(*s.Policy)
 	}
 	for _, probe := range s.Probes {
 		w.line("[[service.probe]]")
-		probeSettings.show(w, probe)
+		probeSettings(&probe).show(w)
 	}
 	w.shares(s.Shares)
 }

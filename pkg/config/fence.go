@@ -9,17 +9,11 @@ import (
 
 	"github.com/pelletier/go-toml/v2/unstable"
 
-	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/driver/ipmi"
 )
 
-const (
-	maxDevices = 6 // of one machine
-	// The timeouts of one call of an agent. A fencing attempt has 15 s to read the state and power off.
-	defaultDeviceLimit = 10 * time.Second
-	maxDeviceLimit     = 15 * time.Second
-)
+// maxDevices limits the fence devices of one machine.
+const maxDevices = 6
 
 // deviceValues are the values of one [[fence]]. The GUID is stored in the machine's BMCSpec.
 type deviceValues struct {
@@ -27,49 +21,59 @@ type deviceValues struct {
 	guid string
 }
 
-var deviceSettings = settingTable[deviceValues]{name: "node.fence", settings: []setting[deviceValues]{
-	{
-		key: "agent", kind: kindString, byDefault: isRequired, example: `"fence_redfish"`,
-		about:  "Program from the fence-agents package",
-		value:  func(d deviceValues) any { return d.Agent },
-		effect: summarized,
-	},
-	{
-		key: "level", kind: kindNumber, byDefault: "1", example: "2",
-		about:  "All devices of a level must be off. A level is used if the BMC and the lower levels fail",
-		value:  func(d deviceValues) any { return d.Level },
-		effect: summarized,
-	},
-	{
-		key: "tested", kind: kindBool, byDefault: "false", example: "true",
-		about:  "You have verified that the device powers off this machine. Removes the warning about its identity",
-		value:  func(d deviceValues) any { return d.Tested },
-		effect: summarized,
-	},
-	{
-		key: "never_suspended", kind: kindBool, byDefault: "false", example: "true",
-		about:  "The machine is never suspended. Some agents need this to prove that it is off",
-		value:  func(d deviceValues) any { return d.NeverSuspended },
-		effect: summarized,
-	},
-	{
-		key: "limit", kind: kindDuration, byDefault: `"10s"`, example: `"15s"`,
-		about:  "Timeout for one call of the agent. At most 15 s",
-		value:  func(d deviceValues) any { return d.Limit },
-		effect: summarized,
-	},
-	{
-		key: "guid", kind: kindString, byDefault: isNone, example: `"4c4c4544004a3310804bb4c04f565931"`,
-		about:  "UUID that `fence_redfish` must report, for a machine without `[node.bmc]`",
-		value:  func(d deviceValues) any { return d.guid },
-		effect: summarized,
-	},
-	{
-		key: "options", kind: kindTable, byDefault: isNone, example: `{ip = "10.0.9.2"}`,
-		about:  "Options that `man AGENT` lists under STDIN PARAMETERS. Passwords are sealed",
-		effect: summarized,
-	},
-}}
+func deviceSettings(d *deviceValues) settingTable {
+	return settingTable{name: "node.fence", settings: []setting{
+		{
+			key: "agent", isRequired: true, example: `"fence_redfish"`,
+			field:  stringField{to: &d.Agent, check: checkAgent},
+			about:  "Program from the fence-agents package",
+			effect: summarized,
+		},
+		{
+			key: "level", example: "2",
+			field:  intField[int]{to: &d.Level, byDefault: 1, min: 1, max: maxDevices},
+			about:  "All devices of a level must be off. A level is used if the BMC and the lower levels fail",
+			effect: summarized,
+		},
+		{
+			key: "tested", example: "true",
+			field:  boolField{to: &d.Tested},
+			about:  "You have verified that the device powers off this machine. Removes the warning about its identity",
+			effect: summarized,
+		},
+		{
+			key: "never_suspended", example: "true",
+			field:  boolField{to: &d.NeverSuspended},
+			about:  "The machine is never suspended. Some agents need this to prove that it is off",
+			effect: summarized,
+		},
+		{
+			key: "limit", example: `"15s"`,
+			field: durationField{
+				to: &d.Limit, byDefault: 10 * time.Second,
+				max: 15 * time.Second, reason: ", the time that a fencing attempt has to read the state and power off",
+			},
+			about:  "Timeout for one call of the agent. At most 15 s",
+			effect: summarized,
+		},
+		{
+			key: "guid", example: `"4c4c4544004a3310804bb4c04f565931"`,
+			field:  stringField{to: &d.guid},
+			about:  "UUID that `fence_redfish` must report, for a machine without `[node.bmc]`",
+			effect: summarized,
+		},
+		{
+			key: "options", example: `{ip = "10.0.9.2"}`,
+			field: specialField{
+				is:    kindTable,
+				reset: func() { d.Options = map[string]string{} },
+				read:  func(at keyAt) { d.Options = readOptions(at.table(at.key)) },
+			},
+			about:  "Options that `man AGENT` lists under STDIN PARAMETERS. Passwords are sealed",
+			effect: summarized,
+		},
+	}}
+}
 
 // secretOptions are the options of fence agents that are sealed in every stored document, besides "password".
 var secretOptions = []string{
@@ -105,21 +109,21 @@ func readPowerControl(s section) *core.BMCSpec {
 	}
 	bmc := &core.BMCSpec{}
 	if hasBMC {
-		bmc = readBMC(s.table("bmc"))
+		bmcSettings(bmc).read(s.table("bmc"))
 	}
 	for i, at := range deviceSections(s) {
-		device := readDevice(at)
-		guid := at.str("guid", "")
-		bmc.Devices = append(bmc.Devices, device)
+		var device deviceValues
+		deviceSettings(&device).read(at)
+		bmc.Devices = append(bmc.Devices, device.FenceDevice)
 		switch {
 		case i == maxDevices:
 			at.problem("agent", fmt.Sprintf("a machine may have at most %d fence devices", maxDevices))
 		case i > 0 && device.Level < bmc.Devices[i-1].Level:
 			at.problem("level", fmt.Sprintf("%s is %d after %d: write the devices in the order of their levels", at.fullKey("level"), device.Level, bmc.Devices[i-1].Level))
-		case guid != "" && bmc.IdentifiedDevice() != i:
+		case device.guid != "" && bmc.IdentifiedDevice() != i:
 			at.problem("guid", at.fullKey("guid")+" can be checked only for the first fence_redfish of a machine without a BMC: leave it out")
-		case guid != "":
-			bmc.GUID = guid
+		case device.guid != "":
+			bmc.GUID = device.guid
 		}
 	}
 	return bmc
@@ -133,25 +137,14 @@ func deviceSections(s section) []section {
 	return s.list("fence")
 }
 
-func readDevice(s section) core.FenceDevice {
-	d := core.FenceDevice{
-		Agent:          s.required("agent", "fence_redfish"),
-		Level:          s.number("level", 1, 1, maxDevices),
-		Limit:          s.duration("limit", defaultDeviceLimit),
-		Tested:         s.boolean("tested"),
-		NeverSuspended: s.boolean("never_suspended"),
-		Options:        readOptions(s.table("options")),
-	}
+func checkAgent(at keyAt, agent string) string {
 	switch {
-	case d.Agent != "" && !agentName.MatchString(d.Agent):
-		s.problem("agent", fmt.Sprintf("%s is %q: it must be the name of a program such as fence_redfish, without a path", s.fullKey("agent"), d.Agent))
-	case slices.Contains(nonPowerAgents, d.Agent):
-		s.problem("agent", fmt.Sprintf("%s does not cut a machine's power, so its response proves nothing", d.Agent))
+	case !agentName.MatchString(agent):
+		at.refuse(" is %q: it must be the name of a program such as fence_redfish, without a path", agent)
+	case slices.Contains(nonPowerAgents, agent):
+		at.problem(at.key, fmt.Sprintf("%s does not cut a machine's power, so its response proves nothing", agent))
 	}
-	if d.Limit > maxDeviceLimit {
-		s.problem("limit", fmt.Sprintf("%s is %s: at most %s fit into a fencing attempt", s.fullKey("limit"), phrase.DurationSetting(d.Limit), phrase.DurationSetting(maxDeviceLimit)))
-	}
-	return d
+	return agent
 }
 
 // readOptions reads a table with arbitrary keys. Numbers become strings, and true becomes "1".
@@ -167,6 +160,10 @@ func readOptions(s section) map[string]string {
 			s.problem(key, fmt.Sprintf("%q is not the name of an option: `man AGENT` lists them under STDIN PARAMETERS", key))
 		case v != nil && v.kind == unstable.String && !strings.ContainsAny(v.text, "\r\n"):
 			options[key] = v.text
+			isPlain := v.text != "" && !strings.HasPrefix(v.text, SealedPrefix)
+			if s.r.needsSealed && isPlain && isSecretKey(key) {
+				s.problem(key, s.fullKey(key)+" is plain text, but only sealed values may be replicated")
+			}
 		case isSecretKey(key):
 			s.problem(key, s.fullKey(key)+" must be a string in quotes, on one line")
 		case v != nil && v.kind == unstable.Integer:
@@ -180,23 +177,6 @@ func readOptions(s section) map[string]string {
 		}
 	}
 	return options
-}
-
-// checkPowerSecrets reports secrets of a machine's BMC and fence devices that are wrong, or that must be sealed.
-func checkPowerSecrets(at section, bmc core.BMCSpec, opts Options) {
-	isPlain := func(value string) bool { return value != "" && !strings.HasPrefix(value, SealedPrefix) }
-	if _, err := ipmi.ParseKey(bmc.Key); isPlain(bmc.Key) && err != nil {
-		at.table("bmc").problem("kg_key", "kg_key must be a string of up to 20 bytes, or 0x and up to 40 hexadecimal digits")
-	} else if isPlain(bmc.Key) && opts.Sealed {
-		at.table("bmc").problem("kg_key", "kg_key is plain text, but only sealed values may be replicated")
-	}
-	for _, d := range bmc.Devices {
-		for key, value := range d.Options {
-			if isSecretKey(key) && isPlain(value) && opts.Sealed {
-				at.problem("fence", fmt.Sprintf("the option %s of %s is plain text, but only sealed values may be replicated", key, d.Agent))
-			}
-		}
-	}
 }
 
 // deviceName returns the agent, and the options that identify what it switches.

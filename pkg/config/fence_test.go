@@ -3,8 +3,6 @@ package config
 import (
 	"strings"
 	"testing"
-
-	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // withDevice returns a document in which n2 has a fence device, beside two nodes with other devices.
@@ -102,8 +100,5 @@ func TestNeverSuspended(t *testing.T) {
 	}
 	if spec.Node("n2").BMC.Devices[0].OffMayBeSuspended() || !strings.Contains(EffectiveDocument(spec), "never_suspended = true") {
 		t.Errorf("the setting is missing:\n%s", EffectiveDocument(spec))
-	}
-	if level := core.LevelOf(core.Configure{Spec: spec}); level != 16 {
-		t.Errorf("the document needs level %d", level)
 	}
 }

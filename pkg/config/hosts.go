@@ -11,20 +11,22 @@ import (
 // maxHosts limits [[host]], because every node checks each BMC twice a minute.
 const maxHosts = 100
 
-var hostSettings = settingTable[core.HostSpec]{name: "host", settings: []setting[core.HostSpec]{
-	{
-		key: "name", kind: kindString, byDefault: isRequired, example: `"kvm7"`,
-		about:  "Name of the host",
-		value:  func(h core.HostSpec) any { return h.Name },
-		effect: summarized,
-	},
-	{
-		key: "host_name", kind: kindString, byDefault: isNone, example: `"kvm7.example.org"`,
-		about:  "Name in OpenNebula, if that is not `name` (with any domain)",
-		value:  func(h core.HostSpec) any { return h.HostName },
-		effect: EffectAtOnce,
-	},
-}}
+func hostSettings(h *core.HostSpec) settingTable {
+	return settingTable{name: "host", settings: []setting{
+		{
+			key: "name", isRequired: true, example: `"kvm7"`,
+			field:  dnsName((*string)(&h.Name), maxNodeName),
+			about:  "Name of the host",
+			effect: summarized,
+		},
+		{
+			key: "host_name", example: `"kvm7.example.org"`,
+			field:  stringField{to: &h.HostName},
+			about:  "Name in OpenNebula, if that is not `name` (with any domain)",
+			effect: EffectAtOnce,
+		},
+	}}
+}
 
 // hostPart is one [[host]] with its positions.
 type hostPart struct {
@@ -34,8 +36,7 @@ type hostPart struct {
 
 func readHost(s section) hostPart {
 	part := hostPart{at: s}
-	part.Name = core.NodeName(s.label("name", maxNodeName))
-	part.HostName = s.str("host_name", "")
+	hostSettings(&part.HostSpec).read(s)
 	part.BMC = readPowerControl(s)
 	if part.BMC == nil {
 		s.problem("bmc", fmt.Sprintf("host %s has no [host.bmc]: keepone needs a BMC or a [host.fence] device to power it off", part.Name))

@@ -3,8 +3,6 @@ package config
 import (
 	"strings"
 	"testing"
-
-	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 const hostTables = `[[host]]
@@ -36,8 +34,8 @@ func TestHosts(t *testing.T) {
 		"the name of a node":  {`"kvm7"`, `"b"`, "name b of host b is already used by node b"},
 		"the BMC of a node":   {"10.0.9.7", "10.0.9.1", "BMC address 10.0.9.1 of host kvm7 is already used by node a"},
 		"no BMC":              {bmc, "\n", "host kvm7 has no [host.bmc]"},
-		"no password":         {"secret-kvm7", "", "the BMC of host kvm7 has no password"},
-		"a password too long": {"secret-kvm7", strings.Repeat("x", 21), "a password of 21 bytes"},
+		"no password":         {"secret-kvm7", "", "host.bmc.password is missing"},
+		"a password too long": {"secret-kvm7", strings.Repeat("x", 21), "password has 21 bytes"},
 	} {
 		if _, err := Parse(withHost(t, c.old, c.changed), Options{File: "c.toml", UserInput: true}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v", name, err)
@@ -87,8 +85,8 @@ func TestFenceDevices(t *testing.T) {
 			t.Errorf("%s: %v, want %q", devices, err, want)
 		}
 		sealed, _ := SealPasswords(nodes+devices, func(string) (string, error) { return "x", nil })
-		if want == "" && (strings.Contains(sealed+EffectiveDocument(spec), "hush") || core.LevelOf(core.Configure{Spec: spec}) != 15) {
-			t.Errorf("a secret is shown, or older members would get the devices:\n%s\n%s", sealed, EffectiveDocument(spec))
+		if want == "" && strings.Contains(sealed+EffectiveDocument(spec), "hush") {
+			t.Errorf("a secret is shown:\n%s\n%s", sealed, EffectiveDocument(spec))
 		}
 	}
 }
@@ -108,8 +106,8 @@ func TestPower(t *testing.T) {
 			t.Errorf("%s: %v, want %q", power, err, want)
 		}
 		sealed, _ := SealPasswords(nodes+power, func(string) (string, error) { return "x", nil })
-		if want == "" && (strings.Contains(sealed+EffectiveDocument(spec), "hush") || core.LevelOf(core.Configure{Spec: spec}) != 15) {
-			t.Errorf("a secret is shown, or older members would get [power]:\n%s\n%s", sealed, EffectiveDocument(spec))
+		if want == "" && strings.Contains(sealed+EffectiveDocument(spec), "hush") {
+			t.Errorf("a secret is shown:\n%s\n%s", sealed, EffectiveDocument(spec))
 		}
 	}
 }
@@ -131,7 +129,7 @@ func TestLUN(t *testing.T) {
 			continue
 		}
 		again, err := Parse(EffectiveDocument(spec), Options{})
-		if err != nil || again.Services[0].Volume != spec.Services[0].Volume || spec.UsesCeph() || core.LevelOf(core.Configure{Spec: spec}) != 15 {
+		if err != nil || again.Services[0].Volume != spec.Services[0].Volume || spec.UsesCeph() {
 			t.Errorf("%+v: %v", spec.Services, err)
 		}
 	}

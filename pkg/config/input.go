@@ -166,7 +166,7 @@ func lineNumbers(found []keyedString) lineList {
 
 // untouchedExample reports whether the document has the name and all addresses of the example.
 func untouchedExample(doc document) bool {
-	if doc.cluster != example.cluster || len(doc.nodes) == 0 {
+	if doc.top.Cluster != example.cluster || len(doc.nodes) == 0 {
 		return false
 	}
 	var have []string

@@ -3,8 +3,6 @@ package config
 import (
 	"fmt"
 	"testing"
-
-	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 func TestLUNWithoutWWN(t *testing.T) {
@@ -29,9 +27,6 @@ func TestLUNWithoutWWN(t *testing.T) {
 		}
 		if got := spec.Services[0].Volume.Name(); got != want {
 			t.Errorf("%s is read as %s", written, got)
-		}
-		if level := core.LevelOf(core.Configure{Spec: spec}); level != 16 {
-			t.Errorf("%s needs level %d", written, level)
 		}
 		again, err := Parse(EffectiveDocument(spec), Options{})
 		if err != nil || again.Services[0].Volume != spec.Services[0].Volume {

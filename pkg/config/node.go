@@ -1,21 +1,18 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"net/netip"
-	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
 // DefaultNodePath is the path of the node file, unless --node-file names another.
@@ -63,18 +60,6 @@ type Watchdog struct {
 	Timeout time.Duration
 }
 
-// The limits of a watchdog's timeout. It must be longer than a restart of the guard, which takes a
-// second, and than a pause of a busy machine. A heartbeat can report at most a minute.
-const (
-	minWatchdogTimeout     = 10 * time.Second
-	maxWatchdogTimeout     = time.Minute
-	defaultWatchdogTimeout = 30 * time.Second
-)
-
-// watchdogDevice matches the device names of the kernel's watchdog core. /dev/watchdog without a
-// number may belong to another driver.
-var watchdogDevice = regexp.MustCompile(`^/dev/watchdog[0-9]+$`)
-
 // Ports are the ports of a node. They are the same on all its addresses.
 type Ports struct {
 	API       uint16 // TCP: Raft, the node API and join
@@ -90,7 +75,10 @@ type Ceph struct {
 }
 
 // DefaultPorts returns the defaults of [ports].
-func DefaultPorts() Ports { return Ports{API: 7480, Heartbeat: 7481, Guard: 7482} }
+func DefaultPorts() (ports Ports) {
+	portSettings(&ports).setDefaults()
+	return ports
+}
 
 // LoadNode reads a node file. For an invalid file the error is a Problems.
 func LoadNode(path string) (NodeFile, error) {
@@ -112,13 +100,7 @@ func LoadNode(path string) (NodeFile, error) {
 }
 
 // DefaultNode returns the default settings, without a name and links.
-func DefaultNode() NodeFile {
-	const data = "/var/lib/keepone"
-	return NodeFile{
-		Ports: DefaultPorts(), DataDir: data, VolumesDir: volumesIn(data), RunDir: release.DefaultRunDir, CgroupRoot: release.DefaultCgroupRoot,
-		Ceph: Ceph{Conf: "/etc/ceph/ceph.conf", Keyring: "/etc/ceph/ceph.client.keepone.keyring", User: "keepone"},
-	}
-}
+func DefaultNode() NodeFile { return readNodeFile(newReader("", "").section()) }
 
 func volumesIn(dataDir string) string { return filepath.Join(dataDir, "volumes") }
 
@@ -137,159 +119,62 @@ func ParseNode(text, file string) (NodeFile, error) {
 	return node, r.problems.err()
 }
 
-func readNodeFile(root section) NodeFile {
-	defaults := DefaultNode()
-	node := NodeFile{
-		Name:       core.NodeName(root.label("name", 63)),
-		Links:      root.addrs("links"),
-		Ports:      readPorts(root.table("ports")),
-		DataDir:    root.file("data_dir", defaults.DataDir),
-		RunDir:     root.file("run_dir", defaults.RunDir),
-		CgroupRoot: root.file("cgroup_root", defaults.CgroupRoot),
+func readNodeFile(root section) (node NodeFile) {
+	tables := nodeFileTables(&node)
+	tables[0].read(root)
+	sections := map[string]section{}
+	for _, table := range tables[1:] {
+		sections[table.name] = root.table(table.name)
+		table.read(sections[table.name])
 	}
-	node.VolumesDir = root.file("volumes_dir", volumesIn(node.DataDir))
-	ceph := root.table("ceph")
-	node.Ceph = Ceph{
-		Conf:    ceph.file("conf", defaults.Ceph.Conf),
-		Keyring: ceph.file("keyring", defaults.Ceph.Keyring),
-		User:    strings.TrimPrefix(ceph.str("user", defaults.Ceph.User), "client."),
+	if node.VolumesDir == "" {
+		node.VolumesDir = volumesIn(node.DataDir)
 	}
-	node.Metrics = readListen(root.table("metrics"), "10.0.0.1:9480")
-	node.Web = readWeb(root.table("web"))
-	node.Watchdog = readWatchdog(root.table("watchdog"))
-	node.Log = readLevel(root.table("log"))
-	if len(node.Links) == 0 {
-		root.problem("links", "links is missing: links = [\"10.0.0.1\"]")
+	checkNodeFile(sections, node)
+	if node.Watchdog.Device == "" {
+		node.Watchdog = Watchdog{}
 	}
 	return node
 }
 
-func readPorts(s section) Ports {
-	ports := DefaultPorts()
-	for _, p := range []struct {
-		key  string
-		port *uint16
-	}{{"api", &ports.API}, {"heartbeat", &ports.Heartbeat}, {"guard", &ports.Guard}} {
-		*p.port = uint16(s.number(p.key, int(*p.port), 1, 65535))
+// checkNodeFile reports the problems that concern several keys.
+func checkNodeFile(sections map[string]section, node NodeFile) {
+	if node.Ports.Heartbeat == node.Ports.Guard {
+		sections["ports"].problem("guard", fmt.Sprintf("heartbeat and guard both use UDP port %d: each needs its own", node.Ports.Guard))
 	}
-	if ports.Heartbeat == ports.Guard {
-		s.problem("guard", fmt.Sprintf("heartbeat and guard both use UDP port %d: each needs its own", ports.Guard))
+	if (node.Web.Certificate == "") != (node.Web.Key == "") {
+		sections["web"].problem("certificate", "web needs both certificate and key, or neither")
 	}
-	return ports
-}
-
-func readListen(s section, example string) string {
-	listen := s.str("listen", "")
-	if listen == "" {
-		return ""
+	switch at := (keyAt{sections["watchdog"], "timeout"}); {
+	case node.Watchdog.Device == "" && at.has(at.key):
+		at.refuse(` is set, but device is missing: device = "/dev/watchdog0"`)
+	case node.Watchdog.Timeout%time.Second != 0:
+		at.refuse(" is %s: it must be whole seconds", phrase.DurationSetting(node.Watchdog.Timeout))
 	}
-	if _, err := netip.ParseAddrPort(listen); err != nil {
-		s.problem("listen", fmt.Sprintf("%s is %q: it must be an IP address with a port, such as %q", s.fullKey("listen"), listen, example))
-	}
-	return listen
-}
-
-func readWeb(s section) Web {
-	web := Web{Listen: readListen(s, "10.0.0.1:7443")}
-	if s.has("certificate") {
-		web.Certificate = s.file("certificate", "")
-	}
-	if s.has("key") {
-		web.Key = s.file("key", "")
-	}
-	web.URL = strings.TrimSuffix(s.str("url", ""), "/")
-	if web.URL != "" {
-		if u, err := url.Parse(web.URL); err != nil || u.Hostname() == "" || web.URL != "https://"+u.Host {
-			s.problem("url", fmt.Sprintf(`%s must have only a host and a port, such as "https://n1.example.org:7443"`, s.fullKey("url")))
-		}
-	}
-	web.OpenNebulaURL = s.str("opennebula_url", "")
-	if web.OpenNebulaURL != "" && !isWebAddress(web.OpenNebulaURL) {
-		s.problem("opennebula_url", fmt.Sprintf(`%s must be a web address without a password, such as "https://cloud.example.org/"`, s.fullKey("opennebula_url")))
-	}
-	if (web.Certificate == "") != (web.Key == "") {
-		s.problem("certificate", fmt.Sprintf("%s needs both certificate and key, or neither", s.path))
-	}
-	return web
-}
-
-// isWebAddress reports whether text is an HTTP or HTTPS URL with a host and without a login.
-func isWebAddress(text string) bool {
-	u, err := url.Parse(text)
-	if err != nil {
-		return false
-	}
-	isHTTP := u.Scheme == "https" || u.Scheme == "http"
-	return isHTTP && u.Hostname() != "" && u.User == nil
-}
-
-func readWatchdog(s section) Watchdog {
-	w := Watchdog{Device: s.str("device", ""), Timeout: s.duration("timeout", defaultWatchdogTimeout)}
-	switch {
-	case w.Device == "" && s.has("timeout"):
-		s.problem("timeout", fmt.Sprintf(`%s is set, but device is missing: device = "/dev/watchdog0"`, s.fullKey("timeout")))
-	case w.Device != "" && !watchdogDevice.MatchString(w.Device):
-		s.problem("device", fmt.Sprintf("%s is %q: it must have a number, such as \"/dev/watchdog0\". `ls /sys/class/watchdog` lists them", s.fullKey("device"), w.Device))
-	case w.Timeout < minWatchdogTimeout || w.Timeout > maxWatchdogTimeout || w.Timeout%time.Second != 0:
-		s.problem("timeout", fmt.Sprintf("%s is %s: it must be whole seconds, from %s to %s", s.fullKey("timeout"),
-			phrase.DurationSetting(w.Timeout), phrase.DurationSetting(minWatchdogTimeout), phrase.DurationSetting(maxWatchdogTimeout)))
-	}
-	if w.Device == "" {
-		return Watchdog{}
-	}
-	return w
-}
-
-func readLevel(s section) slog.Level {
-	text := s.oneOf("level", "info", "debug", "info", "warn", "error")
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(text)); err != nil {
-		return slog.LevelInfo // oneOf has reported it
-	}
-	return level
 }
 
 // Text returns n as a node file. It contains the settings that operators may want to change.
 func (n NodeFile) Text() string {
-	links := make([]string, len(n.Links))
-	for i, link := range n.Links {
-		links[i] = quoteTOML(link.String())
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "# keepone's settings of this node. /usr/share/doc/keepone/settings.md explains them.\n")
-	fmt.Fprintf(&b, "name = %s\n", quoteTOML(string(n.Name)))
-	fmt.Fprintf(&b, "links = [%s] # one address for each link, the same order on every node\n", strings.Join(links, ", "))
+	w := &documentWriter{}
+	w.line("# keepone's settings of this node. /usr/share/doc/keepone/settings.md explains them.")
+	w.text("name", string(n.Name))
+	w.line("links = %s # one address for each link, the same order on every node", cmp.Or(tomlValue(n.Links), "[]"))
+	// Directories are left out if they have their defaults, because the systemd units and the package need those.
 	defaults := DefaultNode()
-	for _, dir := range []struct{ key, path, byDefault string }{ // the defaults are left out: the systemd units and the package need them
-		{"data_dir", n.DataDir, defaults.DataDir},
-		{"run_dir", n.RunDir, defaults.RunDir},
-		{"volumes_dir", n.VolumesDir, volumesIn(n.DataDir)},
-		{"cgroup_root", n.CgroupRoot, defaults.CgroupRoot},
-	} {
-		if dir.path != dir.byDefault {
-			fmt.Fprintf(&b, "%s = %s\n", dir.key, quoteTOML(dir.path))
+	defaults.Name, defaults.Links, defaults.VolumesDir = n.Name, n.Links, volumesIn(n.DataDir)
+	tables := nodeFileTables(&n)
+	for i, s := range nodeFileSettings(&defaults).settings {
+		if value := tomlValue(tables[0].settings[i].field.effective()); value != tomlValue(s.field.effective()) {
+			w.line("%s = %s", s.key, value)
 		}
 	}
-	fmt.Fprintf(&b, "\n[ports]\napi = %d\nheartbeat = %d\nguard = %d\n", n.Ports.API, n.Ports.Heartbeat, n.Ports.Guard)
-	fmt.Fprintf(&b, "\n[ceph]\nconf = %s\nkeyring = %s\nuser = %s\n", quoteTOML(n.Ceph.Conf), quoteTOML(n.Ceph.Keyring), quoteTOML(n.Ceph.User))
-	if n.Metrics != "" {
-		fmt.Fprintf(&b, "\n[metrics]\nlisten = %s\n", quoteTOML(n.Metrics))
-	}
-	if n.Web != (Web{}) {
-		fmt.Fprintf(&b, "\n[web]\nlisten = %s\n", quoteTOML(n.Web.Listen))
-		if n.Web.URL != "" {
-			fmt.Fprintf(&b, "url = %s\n", quoteTOML(n.Web.URL))
-		}
-		if n.Web.OpenNebulaURL != "" {
-			fmt.Fprintf(&b, "opennebula_url = %s\n", quoteTOML(n.Web.OpenNebulaURL))
-		}
-		if n.Web.Certificate != "" {
-			fmt.Fprintf(&b, "certificate = %s\nkey = %s\n", quoteTOML(n.Web.Certificate), quoteTOML(n.Web.Key))
+	for _, table := range tables[1:] {
+		keys := &documentWriter{}
+		table.show(keys)
+		if keys.b.Len() > 0 {
+			w.line("\n[%s]", table.name)
+			w.b.WriteString(keys.b.String())
 		}
 	}
-	if n.Watchdog.Device != "" {
-		fmt.Fprintf(&b, "\n[watchdog]\ndevice = %s\ntimeout = %s\n", quoteTOML(n.Watchdog.Device), quoteTOML(n.Watchdog.Timeout.String()))
-	}
-	fmt.Fprintf(&b, "\n[log]\nlevel = %s\n", quoteTOML(strings.ToLower(n.Log.String())))
-	return b.String()
+	return w.b.String()
 }

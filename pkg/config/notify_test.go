@@ -44,7 +44,7 @@ func TestNotify(t *testing.T) {
 
 // TestNotifyURLsAreSecrets: a URL has a token in it, so it is sealed, hidden and never shown.
 func TestNotifyURLsAreSecrets(t *testing.T) {
-	if _, err := Parse(withNotify(t), Options{File: "c.toml", Sealed: true}); err == nil || !strings.Contains(err.Error(), "[[notify]] phone is plain text") || !strings.Contains(err.Error(), "heartbeat_url is plain text") {
+	if _, err := Parse(withNotify(t), Options{File: "c.toml", Sealed: true}); err == nil || !strings.Contains(err.Error(), "notify.url is plain text") || !strings.Contains(err.Error(), "heartbeat_url is plain text") {
 		t.Errorf("plain text is replicated: %v", err)
 	}
 	sealed, err := SealPasswords(withNotify(t), func(string) (string, error) { return "abc", nil })

@@ -76,7 +76,7 @@ var badDocuments = []struct {
 	},
 	{
 		"margin", `lease = "3s"`, `lease_margin = "10ms"`,
-		`c.toml:5:1: timing: lease_margin is 10ms; lease_margin must be at least 100ms: the guard needs time to stop a service`,
+		`c.toml:5:1: timing.lease_margin is 10ms: it must be at least 100ms, because the guard needs time to stop a service`,
 	},
 	{
 		"manager", `cluster = "demo"`, "cluster = \"demo\"\nmanager = \"heartbeat\"",
@@ -114,7 +114,7 @@ var badDocuments = []struct {
 	},
 	{
 		"no BMC password", `password = "secret-a" # of a`, ``,
-		`c.toml:10:7: the BMC of node a has no password. Add password = "...". keepone seals it before it leaves this node`,
+		`c.toml:10:7: node.bmc.password is missing: password = "secret"`,
 	},
 	{"cipher suite", `cipher_suite = 17`, `cipher_suite = 18`, `c.toml:18:70: node.bmc.cipher_suite is 18: it must be from 0 to 17`},
 	{"suite that signs nothing", `cipher_suite = 17`, `cipher_suite = 1`, `c.toml:18:70: node.bmc.cipher_suite is 1: it must be 3, 8 or 17. With the others, any machine on the network could impersonate the BMC`},
@@ -132,7 +132,7 @@ var badDocuments = []struct {
 		"preferred but not eligible", `prefer = ["a"]`, "nodes = [\"b\"]\nprefer = [\"a\"]",
 		`c.toml:28:11: prefer of service front names a, which is not in the service's list of nodes`,
 	},
-	{"no image", `image = "frontend"`, ``, `c.toml:29:10: service.volume.image is missing: image = "frontend"`},
+	{"no image", `image = "frontend"`, ``, `c.toml:29:10: service.volume.image is missing: image = "one"`},
 	{"odd image", `image = "frontend"`, `image = "a/b@c"`, `c.toml:31:1: service.volume.image is "a/b@c": it must not contain /, @ or whitespace`},
 	{"mapper", `image = "frontend"`, "image = \"f\"\nmapper = \"nbd\"", `c.toml:32:1: service.volume.mapper is "nbd": it must be one of krbd, librbd, auto`},
 	{"file system", `image = "frontend"`, "image = \"f\"\nfs = \"btrfs\"", `c.toml:32:1: service.volume.fs is "btrfs": it must be one of ext4, xfs`},
@@ -174,7 +174,7 @@ var badDocuments = []struct {
 	},
 	{
 		"probe without password", `password = "secret-one"`, ``,
-		`c.toml:36:11: the opennebula probe of service front has no password. Add password = "...". keepone seals it before it leaves this node`,
+		`c.toml:36:11: the opennebula probe has a user, but no password. Add password = "...". keepone seals it before it leaves this node`,
 	},
 	{
 		"probe without port", "kind = \"opennebula\"\nuser = \"oneadmin\"\npassword = \"secret-one\"", `kind = "tcp"`,
@@ -226,7 +226,7 @@ func TestParseReportsAllProblems(t *testing.T) {
 		},
 		{"16 nodes", many, "c.toml:64:1: 16 nodes: at most 15 are allowed"},
 		{"no node", "cluster = \"c\"\n", "c.toml:1:1: no node: a cluster needs at least one [[node]]"},
-		{"no cluster", node("a", "10.0.0.1"), `c.toml:1:1: cluster is missing: cluster = "a"`},
+		{"no cluster", node("a", "10.0.0.1"), `c.toml:1:1: cluster is missing: cluster = "garage"`},
 		{
 			"bmc-off without a BMC", strings.Replace(goodDocument(t), "[timing]", "[fencing]\nproofs = [\"bmc-off\"]\n[timing]", 1) + node("c", "10.0.0.9"),
 			"c.toml:27:3: service front needs the proof bmc-off, but node c has no [node.bmc]",
@@ -244,7 +244,7 @@ func TestParseReportsAllProblems(t *testing.T) {
 
 func TestParseSealed(t *testing.T) {
 	_, err := Parse(goodDocument(t), Options{File: "c.toml", Sealed: true})
-	if err == nil || !strings.Contains(err.Error(), "c.toml:13:1: the BMC of node a has a plain-text password") {
+	if err == nil || !strings.Contains(err.Error(), "c.toml:13:1: node.bmc.password is plain text") {
 		t.Errorf("a plain-text password passed: %v", err)
 	}
 	sealed, err := SealPasswords(goodDocument(t), func(p string) (string, error) { return strings.ToUpper(p), nil })

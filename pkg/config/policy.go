@@ -8,32 +8,40 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-var policySettings = settingTable[core.Policy]{name: "fencing", diffPrefix: "fencing: ", settings: []setting[core.Policy]{
-	{
-		key: "policy", kind: kindString, byDefault: `"default"`, example: `"strict"`,
-		about:  "Preset that replaces `require` and `proofs`. `\"default\"`: bmc-off or storage. `\"strict\"`: bmc-off or watchdog",
-		effect: summarized,
-	},
-	{
-		key: "require", kind: kindString, example: `"all"`,
-		about:  "Whether `\"any\"` or `\"all\"` of the proofs are needed",
-		value:  func(p core.Policy) any { return p.Require },
-		effect: summarized,
-	},
-	{
-		key: "proofs", kind: kindStrings, example: `["bmc-off"]`,
-		about:  "Accepted proofs: `bmc-off`, `storage`, `watchdog`. A reboot and `keepone fence confirm` always count",
-		value:  func(p core.Policy) any { return p.Proofs },
-		effect: summarized,
-	},
-	{
-		key: "fenceable_only", kind: kindBool, example: "true",
-		about:     "Do not start a service on a node that currently can't be fenced",
-		value:     func(p core.Policy) any { return p.FenceableOnly },
-		commented: true,
-		effect:    summarized,
-	},
-}}
+func policySettings(p *core.Policy) settingTable {
+	return settingTable{name: "fencing", diffPrefix: "fencing: ", settings: []setting{
+		{
+			key: "policy", defaultIs: `"default"`, example: `"strict"`,
+			field:  specialField{is: kindString, read: func(at keyAt) { readPreset(at, p) }},
+			about:  "Preset that replaces `require` and `proofs`. `\"default\"`: bmc-off or storage. `\"strict\"`: bmc-off or watchdog",
+			effect: summarized,
+		},
+		{
+			key: "require", example: `"all"`,
+			field:  stringField{to: (*string)(&p.Require), byDefault: string(DefaultPolicy().Require), oneOf: []string{string(core.RequireAny), string(core.RequireAll)}},
+			about:  "Whether `\"any\"` or `\"all\"` of the proofs are needed",
+			effect: summarized,
+		},
+		{
+			key: "proofs", example: `["bmc-off"]`,
+			field: specialField{
+				is:    kindStrings,
+				reset: func() { p.Proofs = DefaultPolicy().Proofs },
+				read:  func(at keyAt) { p.Proofs = readProofs(at.section) },
+				value: func() any { return p.Proofs },
+			},
+			about:  "Accepted proofs: `bmc-off`, `storage`, `watchdog`. A reboot and `keepone fence confirm` always count",
+			effect: summarized,
+		},
+		{
+			key: "fenceable_only", example: "true",
+			field:     boolField{to: &p.FenceableOnly},
+			about:     "Do not start a service on a node that currently can't be fenced",
+			commented: true,
+			effect:    summarized,
+		},
+	}}
+}
 
 // DefaultPolicy returns the default fencing policy.
 func DefaultPolicy() core.Policy {
@@ -47,20 +55,20 @@ func StrictPolicy() core.Policy {
 }
 
 // readPolicy reads [fencing] or [service.fencing]: the name of a preset, or require and proofs.
-func readPolicy(s section) core.Policy {
-	policy := DefaultPolicy()
-	if s.oneOf("policy", "default", "default", "strict") == "strict" {
-		policy = StrictPolicy()
-	}
+func readPolicy(s section) (policy core.Policy) {
+	policySettings(&policy).read(s)
 	if s.has("policy") && (s.has("require") || s.has("proofs")) {
 		s.problem("policy", fmt.Sprintf("%s is a preset: use either policy, or require and proofs", s.fullKey("policy")))
 	}
-	policy.Require = core.Require(s.oneOf("require", string(policy.Require), string(core.RequireAny), string(core.RequireAll)))
-	if s.has("proofs") {
-		policy.Proofs = readProofs(s)
-	}
-	policy.FenceableOnly = s.boolean("fenceable_only")
 	return policy
+}
+
+func readPreset(at keyAt, policy *core.Policy) {
+	var isStrict bool
+	wordField{to: &isStrict, byDefault: "default", other: "strict"}.parse(at)
+	if isStrict {
+		*policy = StrictPolicy()
+	}
 }
 
 func readProofs(s section) []core.ProofKind {

@@ -1,15 +1,11 @@
 package config
 
-import (
-	"testing"
+import "testing"
 
-	"github.com/keepone-ha/keepone/pkg/core"
-)
-
-// keepone init writes power_on, which must not prevent the handover. Older versions can't parse such a document.
+// keepone init writes power_on, which must not prevent the handover.
 func TestPowerOnIsAcceptedUnderPacemaker(t *testing.T) {
 	spec, err := Parse("cluster = \"c\"\nmanager = \"pacemaker\"\npower_on = true\n[[node]]\nname = \"a\"\nlinks = [\"10.0.0.1\"]\n", Options{File: "c.toml"})
-	if level := core.LevelOf(core.Configure{Spec: spec}); err != nil || level != core.LevelPatience {
-		t.Errorf("level %d, %v", level, err)
+	if err != nil || !spec.PowerOn {
+		t.Errorf("%+v, %v", spec, err)
 	}
 }

@@ -10,99 +10,91 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The defaults of a probe. With core.DefaultProbeFailures consecutive failures, a dead service is detected within
-// 6 s, and a short pause is ignored.
-const (
-	defaultProbeInterval = 2 * time.Second
-	defaultProbeTimeout  = 2 * time.Second
-)
+// probeSettings declares [[service.probe]]. With the defaults of interval, timeout and failures, a dead service is detected
+// within 6 s, and a short pause is ignored.
+func probeSettings(p *core.ProbeSpec) settingTable {
+	return settingTable{name: "service.probe", settings: []setting{
+		{
+			key: "kind", isRequired: true, example: `"opennebula"`,
+			field:  stringField{to: &p.Kind, oneOf: []string{"tcp", "http", "opennebula", "raftstatus", "exec"}},
+			about:  "`\"opennebula\"`, `\"raftstatus\"`, `\"http\"`, `\"tcp\"` or `\"exec\"`",
+			effect: summarized,
+		},
+		{
+			key: "port", defaultIs: "2633 for OpenNebula", example: "2616",
+			field:  intField[int]{to: &p.Port, min: 1, max: 65535},
+			about:  "Port on the service's address. Required for `http` and `tcp`",
+			effect: summarized,
+		},
+		{
+			key: "path", defaultIs: "`\"/RPC2\"`, or `\"/\"` for `http`", example: `"/login"`,
+			field:  stringField{to: &p.Path},
+			about:  "Path of the request",
+			effect: summarized,
+		},
+		{
+			key: "command", example: `["/usr/bin/true"]`,
+			field:  specialField{is: kindStrings, read: stringList(&p.Command).read, value: func() any { return shell.HideArguments(p.Command) }},
+			about:  "Program and arguments of an `exec` probe. Only `config show --document` as root shows the arguments",
+			effect: summarized,
+		},
+		{
+			key: "user", example: `"oneadmin"`,
+			field:  stringField{to: &p.User},
+			about:  "User for `opennebula` and `raftstatus`. Without it, or if OpenNebula refuses it, keepone uses oneadmin's login from the container",
+			effect: summarized,
+		},
+		{
+			key: "password", example: `"secret"`,
+			field:  stringField{to: &p.Password, isSecret: true},
+			about:  "Password of that user. Sealed",
+			effect: summarized,
+		},
+		{
+			key: "interval", example: `"5s"`,
+			field:  durationField{to: &p.Interval, byDefault: 2 * time.Second},
+			about:  "Interval between checks. All probes that can restart a service use the shortest of their intervals",
+			effect: summarized,
+		},
+		{
+			key: "timeout", example: `"10s"`,
+			field:  durationField{to: &p.Timeout, byDefault: 2 * time.Second},
+			about:  "Timeout for one response",
+			effect: summarized,
+		},
+		{
+			key: "failures", example: "5",
+			field:  intField[int]{to: &p.Failures, byDefault: core.DefaultProbeFailures, min: 1, max: 1000},
+			about:  "Consecutive failures that restart the service",
+			effect: summarized,
+		},
+		{
+			key: "action", defaultIs: "restart", example: `"warn"`,
+			field:  stringField{to: &p.Action, check: checkProbeAction},
+			about:  "`\"warn\"`: only report a failure",
+			effect: summarized, showsDefault: true,
+		},
+	}}
+}
 
-var probeSettings = settingTable[core.ProbeSpec]{name: "service.probe", settings: []setting[core.ProbeSpec]{
-	{
-		key: "kind", kind: kindString, byDefault: isRequired, example: `"opennebula"`,
-		about:  "`\"opennebula\"`, `\"raftstatus\"`, `\"http\"`, `\"tcp\"` or `\"exec\"`",
-		value:  func(p core.ProbeSpec) any { return p.Kind },
-		effect: summarized,
-	},
-	{
-		key: "port", kind: kindNumber, byDefault: "2633 for OpenNebula", example: "2616",
-		about:    "Port on the service's address. Required for `http` and `tcp`",
-		value:    func(p core.ProbeSpec) any { return p.Port },
-		omitZero: true,
-		effect:   summarized,
-	},
-	{
-		key: "path", kind: kindString, byDefault: "`\"/RPC2\"`, or `\"/\"` for `http`", example: `"/login"`,
-		about:  "Path of the request",
-		value:  func(p core.ProbeSpec) any { return p.Path },
-		effect: summarized,
-	},
-	{
-		key: "command", kind: kindStrings, byDefault: isNone, example: `["/usr/bin/true"]`,
-		about:  "Program and arguments of an `exec` probe. Only `config show --document` as root shows the arguments",
-		value:  func(p core.ProbeSpec) any { return shell.HideArguments(p.Command) },
-		effect: summarized,
-	},
-	{
-		key: "user", kind: kindString, byDefault: isNone, example: `"oneadmin"`,
-		about:  "User for `opennebula` and `raftstatus`. Without it, or if OpenNebula refuses it, keepone uses oneadmin's login from the container",
-		value:  func(p core.ProbeSpec) any { return p.User },
-		effect: summarized,
-	},
-	{
-		key: "password", kind: kindString, byDefault: isNone, example: `"secret"`,
-		about:  "Password of that user. Sealed",
-		value:  func(p core.ProbeSpec) any { return sensitive(p.Password) },
-		effect: summarized,
-	},
-	{
-		key: "interval", kind: kindDuration, byDefault: `"2s"`, example: `"5s"`,
-		about:  "Interval between checks. All probes that can restart a service use the shortest of their intervals",
-		value:  func(p core.ProbeSpec) any { return p.Interval },
-		effect: summarized,
-	},
-	{
-		key: "timeout", kind: kindDuration, byDefault: `"2s"`, example: `"10s"`,
-		about:  "Timeout for one response",
-		value:  func(p core.ProbeSpec) any { return p.Timeout },
-		effect: summarized,
-	},
-	{
-		key: "failures", kind: kindNumber, byDefault: "3", example: "5",
-		about:  "Consecutive failures that restart the service",
-		value:  func(p core.ProbeSpec) any { return p.Failures },
-		effect: summarized,
-	},
-	{
-		key: "action", kind: kindString, byDefault: "restart", example: `"warn"`,
-		about:  "`\"warn\"`: only report a failure",
-		value:  func(p core.ProbeSpec) any { return p.Action },
-		effect: summarized, showsDefault: true,
-	},
-}}
+func checkProbeAction(at keyAt, action string) string {
+	if action != core.ActionWarn {
+		at.refuse(" is %q: write %q for a probe that only warns, or leave it out", action, core.ActionWarn)
+	}
+	return action
+}
 
-var probeKinds = []string{"tcp", "http", "opennebula", "raftstatus", "exec"}
-
-func readProbe(s section) core.ProbeSpec {
-	probe := core.ProbeSpec{
-		Kind:     s.oneOf("kind", "", probeKinds...),
-		Path:     s.str("path", ""),
-		Command:  s.strings("command"),
-		User:     s.str("user", ""),
-		Password: s.str("password", ""),
-		Interval: s.duration("interval", defaultProbeInterval),
-		Timeout:  s.duration("timeout", defaultProbeTimeout),
-		Failures: s.number("failures", core.DefaultProbeFailures, 1, 1000),
-		Action:   s.str("action", ""),
+func readProbe(s section) (probe core.ProbeSpec) {
+	probeSettings(&probe).read(s)
+	if probe.Port == 0 && (probe.Kind == "opennebula" || probe.Kind == "raftstatus") {
+		probe.Port = core.OpenNebulaPort
 	}
-	if probe.Action != "" && probe.Action != core.ActionWarn {
-		s.problem("action", fmt.Sprintf("%s is %q: write %q for a probe that only warns, or leave it out", s.fullKey("action"), probe.Action, core.ActionWarn))
+	switch {
+	case probe.User != "" && probe.Password == "":
+		s.problem("password", fmt.Sprintf(`the %s probe has a user, but no password. Add password = "...". keepone seals it before it leaves this node`, probe.Kind))
+	case probe.User == "" && probe.Password != "":
+		s.problem("user", fmt.Sprintf("the %s probe has a password, but no user", probe.Kind))
 	}
-	port := 0
-	if probe.Kind == "opennebula" || probe.Kind == "raftstatus" {
-		port = core.OpenNebulaPort
-	}
-	probe.Port = s.number("port", port, 1, 65535)
 	switch {
 	case probe.Kind == "exec" && len(probe.Command) == 0:
 		s.problem("command", `an exec probe needs a command: command = ["/usr/bin/true"]`)

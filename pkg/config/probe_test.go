@@ -3,8 +3,6 @@ package config
 import (
 	"strings"
 	"testing"
-
-	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // TestProbeAction: a probe may only warn. EffectiveDocument keeps the action.
@@ -27,9 +25,6 @@ func TestProbeAction(t *testing.T) {
 	changes := Diff(old, spec)
 	if len(changes) != 1 || !strings.Contains(changes[0].String(), "http :2616 / every 2s within 2s, 3 failures, action warn (at once)") {
 		t.Errorf("changes %v", changes)
-	}
-	if core.LevelOf(core.Configure{Spec: old}) != 0 || core.LevelOf(core.Configure{Spec: spec}) == 0 {
-		t.Error("a member of an older version is sent what it does not know")
 	}
 	const want = `c.toml:43:1: service.probe.action is "restart": write "warn" for a probe that only warns, or leave it out`
 	if _, err := Parse(goodDocument(t)+strings.Replace(warns, `"warn"`, `"restart"`, 1), Options{File: "c.toml"}); err == nil || err.Error() != want {

@@ -10,27 +10,18 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// SealPasswords returns the document with sealed passwords. Comments and layout are preserved. sealer receives a
+// SealPasswords returns the document with sealed passwords, also those in addresses such as https://USER:PASSWORD@HOST.
+// Comments and layout are preserved. sealer receives a
 // plain-text password and returns it sealed, with or without SealedPrefix. The error is a Problems
 // if text is not TOML, or sealer's error.
 func SealPasswords(text string, sealer func(password string) (string, error)) (string, error) {
-	return seal(text, sealer, false)
-}
-
-// SealAddresses is SealPasswords for the passwords in addresses, such as https://USER:PASSWORD@HOST.
-// core.LevelOf tells whether all members can decrypt them.
-func SealAddresses(text string, sealer func(password string) (string, error)) (string, error) {
-	return seal(text, sealer, true)
-}
-
-func seal(text string, sealer func(password string) (string, error), inAddresses bool) (string, error) {
 	r := newDocumentReader("cluster document", text)
 	if err := r.problems.err(); err != nil {
 		return "", err
 	}
 	return rewrite(text, r.root.secrets(nil, ""), func(s secret) (string, error) {
 		password := s.password()
-		if password == "" || strings.HasPrefix(password, SealedPrefix) || s.inAddress() != inAddresses {
+		if password == "" || strings.HasPrefix(password, SealedPrefix) {
 			return password, nil
 		}
 		sealed, err := sealer(password)
@@ -162,9 +153,18 @@ func rewrite(text string, secrets []secret, change func(secret) (string, error))
 	return out.String(), nil
 }
 
-// secretKeys are the keys whose values are sealed. The URL of a notification contains a password or a
-// token, and restic's environment contains storage credentials.
-var secretKeys = []string{"password", "url", "heartbeat_url", "environment", "kg_key"}
+// secretKeys are the keys whose values are sealed. init sets them, because the declarations refer to isSecretKey.
+var secretKeys []string
+
+func init() {
+	for _, table := range documentTables() {
+		for _, s := range table.settings {
+			if _, isSecret := s.field.effective().(sensitive); isSecret {
+				secretKeys = append(secretKeys, s.key)
+			}
+		}
+	}
+}
 
 func isSecretKey(key string) bool {
 	return slices.Contains(secretKeys, key) || slices.Contains(secretOptions, key)

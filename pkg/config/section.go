@@ -1,25 +1,18 @@
 package config
 
 import (
-	"github.com/agnivade/levenshtein"
-
 	"fmt"
-	"net/netip"
-	"path/filepath"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/agnivade/levenshtein"
 	"github.com/pelletier/go-toml/v2/unstable"
 
-	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
-// section reads one table. Its getters return the default for a missing key, and report a value of
-// the wrong type. A key that no getter reads is unknown.
+// section reads one table. Its getters report a value of the wrong type. A key that nothing reads is unknown.
 type section struct {
 	r        *reader
 	entry    *table
@@ -61,88 +54,14 @@ func (s section) get(key string, kind unstable.Kind, want string) (*table, bool)
 	return entry, true
 }
 
-func (s section) str(key, fallback string) string {
-	if entry, ok := s.get(key, unstable.String, "a string in quotes"); ok {
-		return entry.value.text
-	}
-	return fallback
-}
-
 // fullKey returns the key with its section, such as service.volume.pool.
 func (s section) fullKey(key string) string { return joinPath(s.path, key) }
-
-// required returns a string, and reports a missing key with an example.
-func (s section) required(key, example string) string {
-	text := s.str(key, "")
-	if text == "" && (!s.has(key) || s.isText(key)) {
-		s.problem(key, fmt.Sprintf("%s is missing: %s = %q", s.fullKey(key), key, example))
-	}
-	return text
-}
-
-func (s section) isText(key string) bool {
-	entry := s.entry.entries[key]
-	return entry != nil && entry.value != nil && entry.value.kind == unstable.String
-}
-
-func (s section) oneOf(key, fallback string, allowed ...string) string {
-	text := s.str(key, fallback)
-	if !slices.Contains(allowed, text) {
-		s.problem(key, fmt.Sprintf("%s is %q: it must be one of %s", s.fullKey(key), text, strings.Join(allowed, ", ")))
-		return fallback
-	}
-	return text
-}
-
-func (s section) boolean(key string) bool { return s.booleanOr(key, false) }
-
-func (s section) booleanOr(key string, fallback bool) bool {
-	entry, ok := s.get(key, unstable.Bool, "true or false")
-	if !ok {
-		return fallback
-	}
-	return entry.value.text == "true"
-}
-
-func (s section) number(key string, fallback, low, high int) int {
-	entry, ok := s.get(key, unstable.Integer, "a number without quotes")
-	if !ok {
-		return fallback
-	}
-	n, err := strconv.ParseInt(entry.value.text, 0, 32)
-	if err != nil || int(n) < low || int(n) > high {
-		s.problem(key, fmt.Sprintf("%s is %s: it must be from %d to %d", s.fullKey(key), entry.value.text, low, high))
-		return fallback
-	}
-	return int(n)
-}
-
-func (s section) duration(key string, fallback time.Duration) time.Duration {
-	entry, ok := s.get(key, unstable.String, `a duration in quotes, such as "3s" or "200ms"`)
-	if !ok {
-		return fallback
-	}
-	d, err := time.ParseDuration(entry.value.text)
-	if err != nil {
-		rule := `it must be a duration with its unit, such as "3s" or "200ms"`
-		if meant := guessDuration(entry.value.text); meant > 0 {
-			rule = "write " + quoteTOML(phrase.DurationSetting(meant))
-		}
-		s.problem(key, fmt.Sprintf("%s is %q: %s", s.fullKey(key), entry.value.text, rule))
-		return fallback
-	}
-	if d <= 0 || d > maxDuration {
-		s.problem(key, fmt.Sprintf("%s is %s: it must be more than 0 and at most %s", s.fullKey(key), d, phrase.DurationSetting(maxDuration)))
-		return fallback
-	}
-	return d
-}
 
 // looseDuration matches other ways to write a duration: 2 min, 1,5 sec.
 var looseDuration = regexp.MustCompile(`^([0-9]+)(?:[.,]([0-9]+))?\s*(m?s|m?secs?|(?:milli)?seconds?|m|mins?|minutes?|h|hrs?|hours?)\.?$`)
 
 // guessDuration parses a duration that is written in another way. It returns 0 if that is not
-// clear. The result is only suggested, because nodes of an older version could not read such a
+// clear. The result is only suggested, because nodes of the previous release could not read such a
 // document.
 func guessDuration(text string) time.Duration {
 	if d, err := terminal.ParseDuration(text); err == nil && d <= maxDuration {
@@ -161,16 +80,6 @@ func guessDuration(text string) time.Duration {
 		return 0
 	}
 	return d
-}
-
-// file returns an absolute path.
-func (s section) file(key, fallback string) string {
-	text := s.str(key, fallback)
-	if !filepath.IsAbs(text) {
-		s.problem(key, fmt.Sprintf("%s is %q: it must be an absolute path", s.fullKey(key), text))
-		return fallback
-	}
-	return filepath.Clean(text)
 }
 
 // texts returns a list of strings with their positions.
@@ -194,43 +103,6 @@ func (s section) texts(key string) []stringAt {
 type stringAt struct {
 	text string
 	position
-}
-
-func (s section) strings(key string) []string {
-	var list []string
-	for _, p := range s.texts(key) {
-		list = append(list, p.text)
-	}
-	return list
-}
-
-func (s section) addrs(key string) []netip.Addr {
-	var list []netip.Addr
-	for _, p := range s.texts(key) {
-		addr, err := netip.ParseAddr(p.text)
-		switch {
-		case err != nil:
-			s.r.add(p.position, "%s: %q is not an IP address", s.fullKey(key), p.text)
-		case addr.IsUnspecified() || addr.IsMulticast():
-			s.r.add(p.position, "%s: %s can't be the address of a node", s.fullKey(key), addr)
-		default:
-			list = append(list, addr.Unmap())
-		}
-	}
-	return list
-}
-
-// label returns a name. It must be a DNS label, because it becomes part of the names of cgroups,
-// interfaces and certificates.
-func (s section) label(key string, limit int) string {
-	text := s.required(key, "a")
-	if text == "" {
-		return ""
-	}
-	if why := labelProblem(text, limit); why != "" {
-		s.problem(key, fmt.Sprintf("%s is %q: %s", s.fullKey(key), text, why))
-	}
-	return text
 }
 
 // labelProblem returns why text is not a valid name, or "". text is not empty.
@@ -304,15 +176,6 @@ func (s section) checkUnknownKeys() {
 	}
 }
 
-// isEmpty reports whether a key has an empty list.
-func (s section) isEmpty(key string) bool {
-	entry := s.entry.entries[key]
-	if entry == nil || entry.value == nil {
-		return false
-	}
-	return entry.value.kind == unstable.Array && len(entry.elements) == 0
-}
-
 // nearest returns the known key that is most similar to a mistyped one. It returns "" if none is
 // similar.
 func nearest(key string, known map[string]bool) string {
@@ -325,4 +188,14 @@ func nearest(key string, known map[string]bool) string {
 		}
 	}
 	return best
+}
+
+// isEmpty reports whether a key has an empty list or an empty string.
+func (s section) isEmpty(key string) bool {
+	entry := s.entry.entries[key]
+	if entry == nil || entry.value == nil {
+		return false
+	}
+	isEmptyList := entry.value.kind == unstable.Array && len(entry.elements) == 0
+	return isEmptyList || (entry.value.kind == unstable.String && entry.value.text == "")
 }

@@ -11,91 +11,74 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 )
 
-// setting declares one key of a table whose values are stored in T. The key's row in the manual and its lines in
-// `keepone config show` and `keepone config diff` are generated from the declaration. The function that parses and
-// validates the key is in the same file as the declaration.
-type setting[T any] struct {
-	key string
+// setting declares one key. Its parsing, its row in the manual, and its lines in `keepone config show` and
+// `keepone config diff` follow from the declaration. Only rules that concern several keys are code.
+type setting struct {
+	key        string
+	field      field
+	isRequired bool
 
 	// For the manual.
-	kind      string
-	byDefault string // empty: the value that `keepone config show` prints if the key is not set
-	example   string
-	about     string // Markdown, without a final period
+	example string
+	about   string // Markdown, without a final period
+	// defaultIs describes a default that is not a fixed value.
+	defaultIs string
 
-	// value returns the effective value: a bool, a number, a string, a duration, a fmt.Stringer, a slice of strings or
-	// Stringers, a sensitive, or nil. `keepone config show` omits nil, empty strings and empty slices.
-	value     func(T) any
-	omitZero  bool // `keepone config show` also omits 0
-	commented bool // `keepone config show` prints the first sentence of about as a comment
-	// showsDefault is for a default that has no value in TOML. `keepone config show` prints byDefault as a comment.
-	showsDefault bool
+	// For `keepone config show`.
+	commented    bool // it prints the first sentence of about as a comment
+	showsDefault bool // it prints defaultIs as a comment if the setting has no value
 
-	// For `keepone config diff`.
+	// For `keepone config diff`. The node file has no diff.
 	effect      Effect
 	label       string // empty: key
 	consequence string // optional
 }
 
-// sensitive is a value that is never printed. Its key must be in secretKeys, so that it is sealed.
-type sensitive string
-
 // summarized is the effect of a setting that has no line of its own in a diff, because diff.go reports it together with
-// others, as in "restart 3 failures in 10m, …" or "node n4 is new".
+// others, as in "node n4 is new".
 const summarized Effect = "summarized"
 
-// The types of values, as the manual names them.
-const (
-	kindString    = "string"
-	kindStrings   = "list of strings"
-	kindNumber    = "integer"
-	kindBool      = "boolean"
-	kindDuration  = "duration"
-	kindSize      = "size"
-	kindAddress   = "IP address"
-	kindAddresses = "list of IP addresses"
-	kindPath      = "path"
-	kindTable     = "table"
-)
-
-// Defaults that are not values.
-const (
-	isRequired = "required"
-	isNone     = "none"
-)
-
-// settingTable declares the keys of one TOML table, in the order of `keepone config show` and the manual.
-type settingTable[T any] struct {
+// settingTable contains the keys of one TOML table, in the order of `keepone config show` and the manual. A function
+// such as powerSettings returns the table whose fields point into one value.
+type settingTable struct {
 	name       string // such as service.volume; empty for the top level
 	diffPrefix string // precedes each label in a diff
-	settings   []setting[T]
+	settings   []setting
 }
 
-// split returns the settings with these keys, in this order, and all others. Callers that print a table in another order
-// use both parts, so that they include a new setting without naming it.
-func (t settingTable[T]) split(keys ...string) (named, others settingTable[T]) {
-	named, others = t, t
-	named.settings = nil
-	others.settings = slices.Clone(t.settings)
-	for _, key := range keys {
-		i := slices.IndexFunc(others.settings, func(s setting[T]) bool { return s.key == key })
-		named.settings = append(named.settings, others.settings[i])
-		others.settings = slices.Delete(others.settings, i, i+1)
-	}
-	return named, others
-}
-
-// show writes the table's keys with their values in from.
-func (t settingTable[T]) show(w *documentWriter, from T) {
+func (t settingTable) setDefaults() {
 	for _, s := range t.settings {
-		if s.value == nil {
-			continue
+		s.field.setDefault()
+	}
+}
+
+// read stores the values of a section, or the defaults.
+func (t settingTable) read(from section) {
+	t.setDefaults()
+	for _, s := range t.settings {
+		isPresent := from.has(s.key)
+		switch {
+		case s.isRequired && (!isPresent || from.isEmpty(s.key)):
+			from.problem(s.key, fmt.Sprintf("%s is missing: %s = %s", from.fullKey(s.key), s.key, s.example))
+		case isPresent:
+			s.field.parse(keyAt{from, s.key})
 		}
-		value := s.value(from)
-		text := tomlValue(value)
-		if text == "" || (s.omitZero && reflect.ValueOf(value).IsZero()) {
+	}
+}
+
+// only returns the table with some of its keys.
+func (t settingTable) only(keys ...string) settingTable {
+	t.settings = slices.DeleteFunc(slices.Clone(t.settings), func(s setting) bool { return !slices.Contains(keys, s.key) })
+	return t
+}
+
+// show writes the table's keys with their values.
+func (t settingTable) show(w *documentWriter) {
+	for _, s := range t.settings {
+		text := tomlValue(s.field.effective())
+		if text == "" {
 			if s.showsDefault {
-				w.line("# %s: %s", s.key, s.byDefault)
+				w.line("# %s: %s", s.key, s.defaultIs)
 			}
 			continue
 		}
@@ -107,14 +90,14 @@ func (t settingTable[T]) show(w *documentWriter, from T) {
 	}
 }
 
-// diff adds a change for each setting that differs and is not summarized.
-func (t settingTable[T]) diff(d *differ, old, changed T) {
-	for _, s := range t.settings {
-		if s.value == nil || s.effect == summarized {
-			continue
+// diffSettings adds a change for each setting that differs and is not summarized.
+func diffSettings[T any](d *differ, settingsOf func(*T) settingTable, old, changed T) {
+	before, after := settingsOf(&old), settingsOf(&changed)
+	for i, s := range after.settings {
+		if s.effect != summarized {
+			label := after.diffPrefix + cmp.Or(s.label, s.key)
+			d.value(label, before.settings[i].field.effective(), s.field.effective(), s.effect, s.consequence)
 		}
-		label := t.diffPrefix + cmp.Or(s.label, s.key)
-		d.value(label, s.value(old), s.value(changed), s.effect, s.consequence)
 	}
 }
 

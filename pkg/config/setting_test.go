@@ -21,11 +21,6 @@ func TestEveryFieldIsDeclared(t *testing.T) {
 		t.Fatalf("nested fields are missing: %v", fields)
 	}
 	for _, path := range fields {
-		var alone core.Spec
-		setSample(t, fieldAt(&alone, path))
-		if core.LevelOf(core.Configure{Spec: alone}) > core.Level {
-			t.Errorf("%s has no level: add it to settingLevels in pkg/core/levels.go", path)
-		}
 		if slices.Contains(derivedFields, path) {
 			continue
 		}
@@ -37,7 +32,7 @@ func TestEveryFieldIsDeclared(t *testing.T) {
 		fieldAt(&without, path).SetZero()
 		keys := changedKeys(EffectiveDocument(without), EffectiveDocument(with))
 		if len(keys) == 0 {
-			t.Errorf("%s has no line in `keepone config show`: declare a setting whose value returns it", path)
+			t.Errorf("%s has no line in `keepone config show`: declare a setting for it", path)
 		}
 		if !slices.ContainsFunc(keys, hasReferenceRow) {
 			t.Errorf("%s has no row in the reference", path)
@@ -58,12 +53,13 @@ func TestEverySettingHasAnEffect(t *testing.T) {
 	}
 }
 
-// TestSensitiveSettingsAreSealed: what is hidden must be sealed, and what is sealed must be hidden.
+// TestSensitiveSettingsAreSealed: secrets are found by their key alone, so no table may use such a key for a public value.
 func TestSensitiveSettingsAreSealed(t *testing.T) {
 	for _, table := range documentReference() {
 		for _, k := range table.keys {
-			if isSealed := slices.Contains(secretKeys, k.key); isSealed != k.isSensitive {
-				t.Errorf("%s: in secretKeys: %t, sensitive: %t", joinPath(table.table, k.key), isSealed, k.isSensitive)
+			_, isSensitive := k.field.effective().(sensitive)
+			if isSealed := slices.Contains(secretKeys, k.key); isSealed != isSensitive {
+				t.Errorf("%s: in secretKeys: %t, sensitive: %t", joinPath(table.table, k.key), isSealed, isSensitive)
 			}
 		}
 	}
@@ -201,7 +197,7 @@ func hasReferenceRow(fullKey string) bool {
 	for _, table := range documentReference() {
 		for _, k := range table.keys {
 			row := joinPath(table.table, k.key)
-			if fullKey == row || (k.kind == kindTable && strings.HasPrefix(fullKey, row+".")) {
+			if fullKey == row || (k.field.kind() == kindTable && strings.HasPrefix(fullKey, row+".")) {
 				return true
 			}
 		}

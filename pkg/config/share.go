@@ -13,38 +13,40 @@ import (
 // maxShares limits the shares of one service, because each node checks all of them every few seconds.
 const maxShares = 32
 
-var shareSettings = settingTable[core.ShareSpec]{name: "service.share", settings: []setting[core.ShareSpec]{
-	{
-		key: "mount", kind: kindPath, byDefault: isRequired, example: `"/mnt/one"`,
-		about:  "Mount point on the nodes, as `findmnt` lists it",
-		value:  func(s core.ShareSpec) any { return s.Mount },
-		effect: EffectNextStart, consequence: "the nodes check it at once",
-	},
-	{
-		key: "source", kind: kindString, byDefault: isRequired, example: `"nas:/export/one"`,
-		about:  "What must be mounted there, as `findmnt` lists it. Of a list of CephFS monitors, one has to match",
-		value:  func(s core.ShareSpec) any { return s.Source },
-		effect: EffectNextStart, consequence: "the nodes check it at once",
-	},
-	{
-		key: "path", kind: kindPath, byDefault: "the same as `mount`", example: `"/var/lib/one/datastores/1"`,
-		about:  "Directory in the container. It must not be a symbolic link, or below one",
-		value:  func(s core.ShareSpec) any { return s.Path },
-		effect: summarized,
-	},
-	{
-		key: "read_only", kind: kindBool, byDefault: "false", example: "true",
-		about:  "The container can't write to the share, and the nodes may mount it read-only",
-		value:  func(s core.ShareSpec) any { return s.ReadOnly },
-		effect: EffectNextStart,
-	},
-	{
-		key: "optional", kind: kindBool, byDefault: "false", example: "true",
-		about:  "The service also starts on a node that can't use the share. `path` is then empty and read-only until the next start",
-		value:  func(s core.ShareSpec) any { return s.Optional },
-		effect: EffectAtOnce,
-	},
-}}
+func shareSettings(s *core.ShareSpec) settingTable {
+	return settingTable{name: "service.share", settings: []setting{
+		{
+			key: "mount", isRequired: true, example: `"/mnt/one"`,
+			field:  stringField{to: &s.Mount, isPath: true, check: checkShareDirectory},
+			about:  "Mount point on the nodes, as `findmnt` lists it",
+			effect: EffectNextStart, consequence: "the nodes check it at once",
+		},
+		{
+			key: "source", isRequired: true, example: `"nas:/export/one"`,
+			field:  stringField{to: &s.Source, check: func(_ keyAt, text string) string { return strings.TrimSpace(text) }},
+			about:  "What must be mounted there, as `findmnt` lists it. Of a list of CephFS monitors, one has to match",
+			effect: EffectNextStart, consequence: "the nodes check it at once",
+		},
+		{
+			key: "path", defaultIs: "the same as `mount`", example: `"/var/lib/one/datastores/1"`,
+			field:  stringField{to: &s.Path, isPath: true, check: checkShareDirectory},
+			about:  "Directory in the container. It must not be a symbolic link, or below one",
+			effect: summarized,
+		},
+		{
+			key: "read_only", example: "true",
+			field:  boolField{to: &s.ReadOnly},
+			about:  "The container can't write to the share, and the nodes may mount it read-only",
+			effect: EffectNextStart,
+		},
+		{
+			key: "optional", example: "true",
+			field:  boolField{to: &s.Optional},
+			about:  "The service also starts on a node that can't use the share. `path` is then empty and read-only until the next start",
+			effect: EffectAtOnce,
+		},
+	}}
+}
 
 func readShares(service section) []core.ShareSpec {
 	var shares []core.ShareSpec
@@ -62,14 +64,8 @@ func readShares(service section) []core.ShareSpec {
 	return shares
 }
 
-func readShare(s section) core.ShareSpec {
-	share := core.ShareSpec{
-		Mount:    shareDirectory(s, "mount", s.required("mount", "/mnt/one")),
-		Source:   strings.TrimSpace(s.required("source", "nas:/export/one")),
-		ReadOnly: s.boolean("read_only"),
-		Optional: s.boolean("optional"),
-	}
-	share.Path = shareDirectory(s, "path", s.str("path", ""))
+func readShare(s section) (share core.ShareSpec) {
+	shareSettings(&share).read(s)
 	if share.Path == "" {
 		share.Path = share.Mount
 	}
@@ -82,17 +78,14 @@ func readShare(s section) core.ShareSpec {
 	return share
 }
 
-// shareDirectory returns a directory in the form that a mount table has, or "" if text is empty.
-func shareDirectory(s section, key, text string) string {
-	if text == "" {
-		return ""
-	}
+// checkShareDirectory returns a directory in the form that a mount table has.
+func checkShareDirectory(at keyAt, text string) string {
 	dir := path.Clean(text)
 	switch {
 	case strings.ContainsFunc(text, unicode.IsControl):
-		s.problem(key, fmt.Sprintf("%s is %q: it must not contain control characters", s.fullKey(key), text))
+		at.refuse(" is %q: it must not contain control characters", text)
 	case !path.IsAbs(dir) || dir == "/":
-		s.problem(key, fmt.Sprintf("%s is %q: it must be an absolute path below /, such as \"/mnt/one\"", s.fullKey(key), text))
+		at.refuse(` is %q: it must be an absolute path below /, such as "/mnt/one"`, text)
 	}
 	return dir
 }
@@ -107,7 +100,7 @@ func ShareSection(share core.ShareSpec) string {
 func (w *documentWriter) shares(shares []core.ShareSpec) {
 	for _, share := range shares {
 		w.line("[[service.share]]")
-		shareSettings.show(w, share)
+		shareSettings(&share).show(w)
 	}
 }
 
@@ -123,7 +116,7 @@ func (d *differ) shares(old, changed []core.ShareSpec) {
 	}
 	for _, share := range changed {
 		if i := index(old, share.Path); i >= 0 {
-			d.within("share "+share.Path, func() { shareSettings.diff(d, old[i], share) })
+			d.within("share "+share.Path, func() { diffSettings(d, shareSettings, old[i], share) })
 			continue
 		}
 		change := Change{Text: fmt.Sprintf("%sshare %s is new", d.subject, share.Path), Effect: EffectNextStart, Service: d.service}

@@ -23,9 +23,6 @@ func TestShares(t *testing.T) {
 	if got := spec.Services[0].Shares; !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if level := core.LevelOf(core.Configure{Spec: spec}); level != core.LevelHostSettings {
-		t.Errorf("the document needs level %d", level)
-	}
 }
 
 func TestInvalidShares(t *testing.T) {

@@ -11,50 +11,43 @@ const maxSnapshots = 200
 
 const snapshotsRemain = "existing snapshots of a schedule that is set to 0 are kept"
 
-var snapshotSettings = settingTable[core.SnapshotSpec]{name: "service.volume", settings: []setting[core.SnapshotSpec]{
-	{
-		key: "hourly_snapshots", kind: kindNumber, example: "48",
-		about:  "Hourly snapshots to keep, 0 to 200. At most 350 for all three schedules together",
-		value:  func(s core.SnapshotSpec) any { return s.Hourly },
-		effect: EffectAtOnce, consequence: snapshotsRemain,
-	},
-	{
-		key: "daily_snapshots", kind: kindNumber, example: "14",
-		about:  "Daily snapshots to keep. They are taken after midnight UTC",
-		value:  func(s core.SnapshotSpec) any { return s.Daily },
-		effect: EffectAtOnce, consequence: snapshotsRemain,
-	},
-	{
-		key: "weekly_snapshots", kind: kindNumber, example: "4",
-		about:  "Weekly snapshots to keep. They are taken on Monday after 00:00 UTC",
-		value:  func(s core.SnapshotSpec) any { return s.Weekly },
-		effect: EffectAtOnce, consequence: snapshotsRemain,
-	},
-}}
+func snapshotSettings(s *core.SnapshotSpec) settingTable {
+	return settingTable{name: "service.volume", settings: []setting{
+		{
+			key: "hourly_snapshots", example: "48",
+			field:  intField[int]{to: &s.Hourly, byDefault: 24, min: 0, max: maxSnapshots},
+			about:  "Hourly snapshots to keep, 0 to 200. At most 350 for all three schedules together",
+			effect: EffectAtOnce, consequence: snapshotsRemain,
+		},
+		{
+			key: "daily_snapshots", example: "14",
+			field:  intField[int]{to: &s.Daily, byDefault: 7, min: 0, max: maxSnapshots},
+			about:  "Daily snapshots to keep. They are taken after midnight UTC",
+			effect: EffectAtOnce, consequence: snapshotsRemain,
+		},
+		{
+			key: "weekly_snapshots", example: "4",
+			field:  intField[int]{to: &s.Weekly, min: 0, max: maxSnapshots},
+			about:  "Weekly snapshots to keep. They are taken on Monday after 00:00 UTC",
+			effect: EffectAtOnce, consequence: snapshotsRemain,
+		},
+	}}
+}
 
-// The snapshots that a volume keeps by default.
-const (
-	defaultHourlySnapshots = 24
-	defaultDailySnapshots  = 7
-)
-
-func readSnapshots(s section) core.SnapshotSpec {
-	keep := core.SnapshotSpec{
-		Hourly: s.number("hourly_snapshots", 0, 0, maxSnapshots),
-		Daily:  s.number("daily_snapshots", 0, 0, maxSnapshots),
-		Weekly: s.number("weekly_snapshots", 0, 0, maxSnapshots),
-	}
-	if s.r.hasFormerDefaults {
-		return keep
-	}
+func readSnapshots(s section) (keep core.SnapshotSpec) {
+	snapshotSettings(&keep).read(s)
 	// A default gives way to the document's numbers, so that it never makes a document invalid.
-	room := func() int { return max(0, core.ScheduledSnapshots-keep.Hourly-keep.Daily-keep.Weekly) }
-	if !s.has("daily_snapshots") {
-		keep.Daily = min(defaultDailySnapshots, room())
+	reduce := func(key string, count *int) {
+		switch excess := keep.Hourly + keep.Daily + keep.Weekly - core.ScheduledSnapshots; {
+		case s.has(key):
+		case s.r.hasFormerDefaults:
+			*count = 0
+		case excess > 0:
+			*count = max(0, *count-excess)
+		}
 	}
-	if !s.has("hourly_snapshots") {
-		keep.Hourly = min(defaultHourlySnapshots, room())
-	}
+	reduce("hourly_snapshots", &keep.Hourly)
+	reduce("daily_snapshots", &keep.Daily)
 	return keep
 }
 

@@ -38,6 +38,7 @@ type reader struct {
 	unparsable bool // the text is not valid TOML, so it can't be checked further
 
 	hasFormerDefaults bool // see Options
+	needsSealed       bool // see Options.Sealed
 }
 
 // header is the start of a [section] or [[section]].

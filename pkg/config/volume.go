@@ -1,57 +1,58 @@
 package config
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-var volumeSettings = settingTable[core.VolumeSpec]{name: "service.volume", settings: []setting[core.VolumeSpec]{
-	{
-		key: "lun", kind: kindString, byDefault: isNone, example: `"/dev/disk/by-id/wwn-0x6001405a1b2c3d4e"`,
-		about:  "LUN to use instead of an RBD image. For a LUN without a WWN, use its `scsi-2…` or `scsi-1…` link",
-		value:  func(v core.VolumeSpec) any { return v.LUN },
-		effect: summarized,
-	},
-	{
-		key: "thin", kind: kindBool, byDefault: "false", example: "true",
-		about:  "Create the volume on the LUN as an LVM thin volume, which supports snapshots",
-		value:  func(v core.VolumeSpec) any { return v.Thin },
-		effect: EffectAtOnce, consequence: "an existing volume is not converted",
-	},
-	{
-		key: "pool", kind: kindString, byDefault: isRequired, example: `"keepone"`,
-		about:  "Ceph pool. It must not be that of a datastore, whose key is on every hypervisor",
-		value:  func(v core.VolumeSpec) any { return v.Pool },
-		effect: summarized,
-	},
-	{
-		key: "namespace", kind: kindString, byDefault: isNone, example: `"cloud"`,
-		about:  "RBD namespace. keepone's key needs the capability `osd 'profile rbd pool=POOL namespace=NAME'`",
-		value:  func(v core.VolumeSpec) any { return v.Namespace },
-		effect: summarized,
-	},
-	{
-		key: "image", kind: kindString, byDefault: isRequired, example: `"one"`,
-		about:  "Name of the RBD image",
-		value:  func(v core.VolumeSpec) any { return v.Image },
-		effect: summarized,
-	},
-	{
-		key: "fs", kind: kindString, example: `"xfs"`,
-		about:  "File system: `\"ext4\"` or `\"xfs\"`",
-		value:  func(v core.VolumeSpec) any { return v.FS },
-		effect: EffectStopped, label: "file system",
-	},
-	{
-		key: "mapper", kind: kindString, example: `"krbd"`,
-		about:  "`\"krbd\"`: the kernel's RBD client. `\"librbd\"`: a user-space client. `\"auto\"`: each node uses `krbd` if its kernel has the module and supports the Ceph key, and otherwise `librbd`",
-		value:  func(v core.VolumeSpec) any { return v.Mapper },
-		effect: EffectNextStart, consequence: "a restart on the same node keeps the present client",
-	},
-}}
+func volumeSettings(v *core.VolumeSpec) settingTable {
+	return settingTable{name: "service.volume", settings: []setting{
+		{
+			key: "lun", example: `"/dev/disk/by-id/wwn-0x6001405a1b2c3d4e"`,
+			field:  stringField{to: &v.LUN, check: checkLUN},
+			about:  "LUN to use instead of an RBD image. For a LUN without a WWN, use its `scsi-2…` or `scsi-1…` link",
+			effect: summarized,
+		},
+		{
+			key: "thin", example: "true",
+			field:  boolField{to: &v.Thin},
+			about:  "Create the volume on the LUN as an LVM thin volume, which supports snapshots",
+			effect: EffectAtOnce, consequence: "an existing volume is not converted",
+		},
+		{
+			key: "pool", isRequired: true, example: `"keepone"`,
+			field:  stringField{to: &v.Pool, check: checkCephName},
+			about:  "Ceph pool. It must not be that of a datastore, whose key is on every hypervisor",
+			effect: summarized,
+		},
+		{
+			key: "namespace", example: `"cloud"`,
+			field:  stringField{to: &v.Namespace, check: checkCephName},
+			about:  "RBD namespace. keepone's key needs the capability `osd 'profile rbd pool=POOL namespace=NAME'`",
+			effect: summarized,
+		},
+		{
+			key: "image", isRequired: true, example: `"one"`,
+			field:  stringField{to: &v.Image, check: checkCephName},
+			about:  "Name of the RBD image",
+			effect: summarized,
+		},
+		{
+			key: "fs", example: `"xfs"`,
+			field:  stringField{to: &v.FS, byDefault: "ext4", oneOf: []string{"ext4", "xfs"}},
+			about:  "File system: `\"ext4\"` or `\"xfs\"`",
+			effect: EffectStopped, label: "file system",
+		},
+		{
+			key: "mapper", example: `"krbd"`,
+			field:  stringField{to: &v.Mapper, byDefault: core.MapperAuto, oneOf: []string{core.MapperKernel, core.MapperLibrary, core.MapperAuto}},
+			about:  "`\"krbd\"`: the kernel's RBD client. `\"librbd\"`: a user-space client. `\"auto\"`: each node uses `krbd` if its kernel has the module and supports the Ceph key, and otherwise `librbd`",
+			effect: EffectNextStart, consequence: "a restart on the same node keeps the present client",
+		},
+	}}
+}
 
 // The links that udev creates for a LUN: with an NAA identifier of 8 or 16 bytes, with an EUI-64 of 8, 12 or 16 bytes,
 // and with a T10 vendor identifier.
@@ -72,49 +73,49 @@ func lunLink(text string) (link string, ok bool) {
 	return link, naaLink.MatchString(link) || euiLink.MatchString(link)
 }
 
+func checkLUN(at keyAt, text string) string {
+	link, ok := lunLink(text)
+	if !ok {
+		at.refuse(" is %q: write the whole LUN as %s…, which is the same on each node. `lsblk -o NAME,SIZE,WWN` shows the digits. "+
+			"For a LUN without a WWN, write its link %s2… or %[3]s1…", link, core.LUNPrefix, core.SCSIPrefix)
+	}
+	return link
+}
+
+func checkCephName(at keyAt, name string) string {
+	if strings.ContainsAny(name, "/@ \t\n\x00") {
+		at.refuse(" is %q: it must not contain /, @ or whitespace", name)
+	}
+	return name
+}
+
 func readLUN(s section, owner string) core.VolumeSpec {
-	link, ok := lunLink(s.str("lun", ""))
-	volume := core.VolumeSpec{LUN: link, Owner: owner, FS: s.oneOf("fs", "ext4", "ext4", "xfs")}
-	volume.Thin = s.boolean("thin")
+	volume := core.VolumeSpec{Owner: owner}
+	volumeSettings(&volume).only("lun", "thin", "fs").read(s)
 	if volume.Thin {
 		volume.Snapshots = readSnapshots(s)
-	}
-	if !ok {
-		s.problem("lun", fmt.Sprintf("%s is %q: write the whole LUN as %s…, which is the same on each node. `lsblk -o NAME,SIZE,WWN` shows the digits. "+
-			"For a LUN without a WWN, write its link %s2… or %[4]s1…", s.fullKey("lun"), volume.LUN, core.LUNPrefix, core.SCSIPrefix))
 	}
 	return volume
 }
 
-func readVolume(s section, owner string) core.VolumeSpec {
-	if s.has("lun") && !s.has("pool") && !s.has("image") {
+func readVolume(s section, owner string) (volume core.VolumeSpec) {
+	hasLUN := s.has("lun") && !s.isEmpty("lun")
+	if hasLUN && !s.has("pool") && !s.has("image") {
 		return readLUN(s, owner)
 	}
-	if s.str("lun", "") != "" {
+	volumeSettings(&volume).read(s)
+	if hasLUN {
 		s.problem("lun", s.path+" must have either lun, or pool and image")
 	}
-	if s.boolean("thin") {
+	if volume.Thin {
 		s.problem("thin", s.fullKey("thin")+" applies only to a LUN: an RBD image supports snapshots without it")
 	}
-	defaultMapper := core.MapperAuto
-	if s.r.hasFormerDefaults {
-		defaultMapper = core.MapperKernel
-	}
-	volume := core.VolumeSpec{
-		Pool:      s.required("pool", "keepone"),
-		Namespace: s.str("namespace", ""),
-		Image:     s.required("image", "frontend"),
-		FS:        s.oneOf("fs", "ext4", "ext4", "xfs"),
-		Mapper:    s.oneOf("mapper", defaultMapper, core.MapperKernel, core.MapperLibrary, core.MapperAuto),
+	if s.r.hasFormerDefaults && !s.has("mapper") {
+		volume.Mapper = core.MapperKernel
 	}
 	volume.Snapshots = readSnapshots(s)
 	if s.has("cache") {
 		volume.Cache = readCache(s.table("cache"), volume.Mapper)
-	}
-	for _, part := range []struct{ key, text string }{{"pool", volume.Pool}, {"namespace", volume.Namespace}, {"image", volume.Image}} {
-		if strings.ContainsAny(part.text, "/@ \t\n\x00") {
-			s.problem(part.key, fmt.Sprintf("%s is %q: it must not contain /, @ or whitespace", s.fullKey(part.key), part.text))
-		}
 	}
 	return volume
 }
@@ -122,7 +123,7 @@ func readVolume(s section, owner string) core.VolumeSpec {
 // checkLUNs reports LUNs under Pacemaker, whose resource agents do not support them.
 func checkLUNs(doc document) {
 	for _, service := range doc.services {
-		if service.Volume.LUN != "" && doc.manager == core.ManagerPacemaker {
+		if service.Volume.LUN != "" && doc.top.Manager == core.ManagerPacemaker {
 			service.at.table("volume").problem("lun", `a LUN can't be used with manager = "pacemaker"`)
 		}
 	}

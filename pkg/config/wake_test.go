@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 func TestWakeOnLAN(t *testing.T) {
@@ -22,9 +20,6 @@ func TestWakeOnLAN(t *testing.T) {
 	}
 	if spec.Nodes[1].WakeOnLAN != card || !strings.Contains(EffectiveDocument(spec), card) || !strings.Contains(NodeSection(spec.Nodes[1]), card) {
 		t.Errorf("the address is missing:\n%s", EffectiveDocument(spec))
-	}
-	if level := core.LevelOf(core.Configure{Spec: spec}); level != 16 {
-		t.Errorf("the document needs level %d", level)
 	}
 	for second, want := range map[string]string{
 		"": "b has no BMC", "eth0": "must be a MAC address", "ff:ff:ff:ff:ff:ff": "multicast", "00:00:00:00:00:00": "no network card", card: "node a",
