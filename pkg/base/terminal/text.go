@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -178,8 +179,12 @@ func WallTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// Size formats a number of bytes with three digits, such as 20.0 GiB.
-func Size(n uint64) string { return humanize.IBytesN(n, 3) }
+// Size formats a number of bytes with up to three digits, such as 20 GiB or 1.25 GiB.
+func Size(n uint64) string {
+	text, unit, _ := strings.Cut(humanize.IBytesN(n, 3), " ")
+	number, _ := strconv.ParseFloat(text, 64) // humanize has formatted it
+	return humanize.Ftoa(number) + " " + unit
+}
 
 // Screen is the number of lines to which output on a terminal is shortened: the height of a serial console.
 const Screen = 24

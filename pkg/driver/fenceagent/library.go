@@ -56,7 +56,12 @@ ask = json.load(sys.stdin)
 if ask["Pin"]:
     pin(*ask["Pin"])
 headers = {"Accept": "application/json", "OData-Version": "4.0"}
-got = requests.get(ask["URL"], auth=(ask["User"], ask["Password"]), verify=ask["Verify"], headers=headers)
+try:
+    got = requests.get(ask["URL"], auth=(ask["User"], ask["Password"]), verify=ask["Verify"], headers=headers)
+except requests.ConnectionError as error:
+    while error.__context__:
+        error = error.__context__
+    sys.exit(str(error))
 asked, reached = urlsplit(ask["URL"]), urlsplit(got.url)
 path = got.request.path_url if reached[:2] == asked[:2] else ask["Path"]
 json.dump({"Status": got.status_code, "Path": path, "Body": got.text}, sys.stdout)

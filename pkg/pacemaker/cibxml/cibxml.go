@@ -2,6 +2,7 @@
 package cibxml
 
 import (
+	"bytes"
 	"fmt"
 	"iter"
 	"slices"
@@ -35,8 +36,8 @@ func New(name string, attrs ...string) *Element {
 // Parse reads the output of `cibadmin --query`.
 func Parse(text []byte) (*Element, error) {
 	document := etree.NewDocument()
-	document.ReadSettings.ValidateInput = true
-	if err := document.ReadFromBytes(text); err != nil {
+	document.ReadSettings.ValidateInput = true // it refuses a line break after the last element
+	if err := document.ReadFromBytes(bytes.TrimSpace(text)); err != nil {
 		return nil, fmt.Errorf("read the CIB: %w", err)
 	}
 	cib := (*Element)(document.Root())
@@ -50,6 +51,7 @@ func Parse(text []byte) (*Element, error) {
 func (e *Element) Text() ([]byte, error) {
 	document := etree.NewDocumentWithRoot(e.tree().Copy())
 	document.WriteSettings.CanonicalAttrVal = true // a line break in a value would otherwise become a space
+	document.Unindent()
 	return document.WriteToBytes()
 }
 
