@@ -150,7 +150,7 @@ func leaderSnapshot(ctx context.Context, c *console.Console) (api.Snapshot, erro
 		return snapshot, err
 	}
 	st := status.NewStatus(snapshot, c.Views)
-	if card, exists := st.Card(status.KindQuorum); exists && card.Wait {
+	if card, exists := st.Card(status.KindQuorum.ID); exists && card.Wait {
 		return snapshot, errElection
 	}
 	return snapshot, fmt.Errorf("%w: this command needs a leader. `keepone status` shows which nodes are unreachable", console.ErrNoQuorum)

@@ -2,7 +2,7 @@ package history
 
 import "github.com/keepone-ha/keepone/pkg/core"
 
-// Values for the events of a status.Alert.
+// Values for the events of a status.Kind.
 const (
 	AlertRaised What = "alert-raised" // the problem has begun, or has changed
 	AlertOver   What = "alert-over"

@@ -10,11 +10,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-
-	"github.com/keepone-ha/keepone/pkg/admin/console"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
 	"github.com/keepone-ha/keepone/pkg/network/segment"

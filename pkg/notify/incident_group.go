@@ -106,7 +106,7 @@ func (g *grouping) endOf(end history.Record) time.Time {
 func (g *grouping) addPlan(p *outage.Plan) {
 	i := g.begin(IncidentPlanned, planTitle(p), p.First)
 	g.ofPlan[p] = i
-	_, hasPowerCard := g.write.status().Card(status.KindPower) // a UPS can leave the cluster document without an event
+	_, hasPowerCard := g.write.status().Card(status.KindPower.ID) // a UPS can leave the cluster document without an event
 	if p.IsOpen() && (p.Kind == history.PlanRoll || hasPowerCard) {
 		i.markPending("Not over yet")
 	}

@@ -155,6 +155,12 @@ var Status = status.Feature{
 	}},
 }
 
+// kindTarget is not notified, because that would fail too. The heartbeat reports it.
+var kindTarget = status.Declare(status.Kind{
+	ID: "notify", Title: "Notifications fail", Rank: status.RankMinor,
+	Notified: status.Never, AllowsPlannedWork: true,
+})
+
 // targetProblems reports targets that have failed for some minutes.
 func targetProblems(snapshot api.Snapshot, _ status.Status, list *status.Problems) {
 	deliveries := Deliveries(&snapshot.State)
@@ -168,8 +174,8 @@ func targetProblems(snapshot api.Snapshot, _ status.Status, list *status.Problem
 		if t.Name == core.HeartbeatTarget {
 			about, next = "calls of heartbeat_url fail", "fix the cause. The next call follows within a minute"
 		}
-		list.Report(status.RankMinor, status.Finding{
-			Kind: "notify/" + t.Name, Subject: status.AboutCluster(),
+		list.Add(status.Finding{
+			Kind: kindTarget, Subject: status.AboutCluster(), Part: t.Name,
 			Title: status.Fact("%s since %s", about, terminal.LocalTime(t.Failing)),
 			Cause: t.Failure,
 			Steps: []string{next},

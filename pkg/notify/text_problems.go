@@ -114,7 +114,7 @@ func (w *writer) beganAt(began history.Record) string {
 func (w *writer) alert(r history.Record, alert history.Alert) note {
 	n := newNote(alert.Severity, alert.Title)
 	n.service = r.Service
-	n.card = status.CardID(alert.Kind, cmp.Or(string(r.Service), string(r.Node)))
+	n.card = status.CardID(status.KindOf(alert.Kind), cmp.Or(string(r.Service), string(r.Node)))
 	n.what = terminal.WithFullStop(r.Text(w.name(r.Service)))
 	if r.Node == "" { // otherwise the text begins with the name of the node
 		n.what = terminal.Capitalize(n.what)

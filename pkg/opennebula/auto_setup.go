@@ -57,8 +57,8 @@ func autoSetupProblems(snapshot api.Snapshot, list *status.Problems) {
 		if !spec.HasLogin() {
 			step = "add a probe with kind = \"opennebula\" to the service: `keepone config edit`"
 		}
-		list.Report(status.RankAtRisk, status.Finding{
-			Kind: "setup", Subject: status.AboutService(spec.Name),
+		list.Add(status.Finding{
+			Kind: status.KindSetup, Subject: status.AboutService(spec.Name),
 			Title:  status.Fact("keepone could not finish its setup in OpenNebula"),
 			Cause:  row.Value.Failure,
 			Effect: "The VMs of a failed host may stay down. keepone keeps trying",

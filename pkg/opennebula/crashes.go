@@ -61,24 +61,17 @@ func namesOfCrashes(crashes []Crash) []string {
 	return names
 }
 
-// KindCrashed is the kind of problem of a front-end whose VMs are down after a crash.
-const KindCrashed = "crashed-vms"
-
-// crashAlert waits for longer than a restart takes, because the holder reports a restart itself.
-var crashAlert = status.Alert{Kind: KindCrashed, Title: "VMs stay down after a crash", After: 30 * time.Second, Check: checkCrashes}
-
-func checkCrashes(snapshot api.Snapshot, _ status.Status, list *status.Problems) bool {
+func crashProblems(snapshot api.Snapshot, list *status.Problems) {
 	for _, service := range snapshot.State.ServiceNames() {
 		_, restarts := Restarts(&snapshot.State, service)
 		if crashed := CrashedOf(&snapshot.State, service); restarts && len(crashed.Down) > 0 {
-			list.Report(status.RankAtRisk, crashed.finding(service, snapshot.Facts.Now))
+			list.Add(crashed.finding(service, snapshot.Facts.Now))
 		}
 	}
-	return true
 }
 
 func (c Crashed) finding(service core.ServiceName, now core.Time) status.Finding {
-	f := status.Finding{Kind: KindCrashed, Subject: status.AboutService(service), Mutable: true}
+	f := status.Finding{Kind: kindCrashed, Subject: status.AboutService(service), Mutable: true}
 	count := len(c.Down)
 	f.Title = status.Complete("%d %s down after a crash: %s", count, phrase.Plural(count, "VM is", "VMs are"), listNames(namesOfCrashes(c.Down), count))
 	var causes []string

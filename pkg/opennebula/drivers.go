@@ -6,22 +6,18 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// DriverAlert is raised by the holder of a front-end in which a driver can't start.
-var DriverAlert = status.Alert{Kind: status.KindDriver, Title: "A driver of OpenNebula can't start", Check: checkDrivers}
-
 // DriverAdvice explains how to find out why a driver in OwnDrivers can't start.
 const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultrc and run `systemctl restart opennebula`. " +
 	"The driver then writes its error to its log in /var/log/one"
 
-func checkDrivers(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
+func driverProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, svc := range s.Services {
 		name := core.ServiceName(svc.Name)
 		failed := OwnDrivers.Of(snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra)[name]
 		if len(failed) > 0 && svc.State == status.StateRunning {
-			list.Report(status.RankAtRisk, driverProblem(name, failed))
+			list.Add(driverProblem(name, failed))
 		}
 	}
-	return true
 }
 
 // DriverFault describes the drivers in OwnDrivers. It returns "" for none.
@@ -29,12 +25,12 @@ func DriverFault(failed []string) string {
 	if len(failed) == 0 {
 		return ""
 	}
-	return driverProblem("", failed).Problem().Text
+	return driverProblem("", failed).Text()
 }
 
 func driverProblem(service core.ServiceName, failed []string) status.Finding {
 	return status.Finding{
-		Kind: status.KindDriver, Subject: status.AboutService(service),
+		Kind: KindDriver, Subject: status.AboutService(service),
 		Title: status.Fact("a driver of OpenNebula can't start, so operations that need it are not carried out"),
 		Cause: andMore(failed[0], len(failed)),
 		Steps: []string{DriverAdvice},

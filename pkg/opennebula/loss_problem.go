@@ -15,18 +15,18 @@ import (
 func (h LostHost) addProblems(now core.Time, list *status.Problems) {
 	switch {
 	case h.Down > 0:
-		list.Report(status.RankServiceDown, h.downProblem(now))
+		list.Add(h.downProblem(now))
 	case h.Obstacle != "":
 		f := h.newFinding()
 		f.Title = status.Its("recovery is blocked")
 		f.Cause = h.Obstacle
 		f.Steps = []string{h.loss.Advice}
 		f.NeedsConfirmation = h.loss.NeedsConfirmation
-		list.Report(status.RankMinor, f)
+		list.AddAs(status.RankMinor, f)
 	}
 	if h.Open && h.loss.Uncut != "" {
-		list.Report(status.RankNotice, status.Finding{
-			Kind: "locks", Subject: status.AboutHost(h.Name),
+		list.Add(status.Finding{
+			Kind: kindLocks, Subject: status.AboutHost(h.Name),
 			Title: status.Fact("the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken"),
 			Cause: h.loss.Uncut,
 			Steps: []string{fmt.Sprintf("`keepone opennebula setup %s` checks the permissions", h.Service)},

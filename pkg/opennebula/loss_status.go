@@ -109,7 +109,7 @@ func lossProblems(snapshot api.Snapshot, s status.Status, list *status.Problems)
 		_, awaitsPowerOn := snapshot.State.PendingPowerOn(core.NodeName(h.Name)) // that has a finding of its own
 		isExplained := (named[h.Name] && host.Spared == nil) || awaitsPowerOn
 		if !isExplained && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
-			list.Report(status.RankAtRisk, h.lostProblem(host).WithVerdict(snapshot, host.Spared))
+			list.AddAs(status.RankAtRisk, h.lostProblem(host).WithVerdict(snapshot, host.Spared))
 		}
 	}
 }

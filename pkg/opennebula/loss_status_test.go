@@ -35,9 +35,9 @@ func statusOfLoss(t *testing.T, loss Loss, age time.Duration) status.Status {
 func problemTexts(s status.Status) string {
 	var texts []string
 	for _, p := range s.Problems {
-		if p.Kind == "guests" || p.Kind == "locks" || p.Kind == "unconfirmed" {
+		if p.Kind.ID == "guests" || p.Kind.ID == "locks" || p.Kind.ID == "unconfirmed" {
 			text := fmt.Sprintf("%s: %s", p.Severity, p.Text)
-			if p.Finding().Wait {
+			if p.Wait {
 				text += " (wait)"
 			}
 			texts = append(texts, text)
@@ -93,7 +93,7 @@ func TestRemainingVMOutlastsItsLoss(t *testing.T) {
 	}
 	down := -1.0
 	vmsDown.Collect(api.Snapshot{}, st, func(value float64, _ ...string) { down = value })
-	isMutable := slices.ContainsFunc(st.Problems, func(p status.Problem) bool { return p.Kind == "guests" && p.Mutable })
+	isMutable := slices.ContainsFunc(st.Problems, func(p status.Problem) bool { return p.Kind.ID == "guests" && p.Mutable })
 	if down != 1 || !isMutable {
 		t.Errorf("the metric is %v, and the problem can be muted: %t", down, isMutable)
 	}

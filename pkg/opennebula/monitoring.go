@@ -12,17 +12,13 @@ import (
 // OwnUnmonitored lists the front-ends that do not monitor all of their enabled hosts, as reported by their holders.
 const OwnUnmonitored api.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
 
-// MonitoringAlert is raised by the holder of a front-end that does not monitor all of its enabled hosts.
-var MonitoringAlert = status.Alert{Kind: status.KindMonitoring, Title: "OpenNebula does not monitor all hosts", Check: checkMonitoring}
-
-func checkMonitoring(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
+func monitoringProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, svc := range s.Services {
 		name := core.ServiceName(svc.Name)
 		if svc.State == status.StateRunning {
 			OwnUnmonitored.Of(snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra)[name].addProblem(svc.Name, list)
 		}
 	}
-	return true
 }
 
 // Unmonitored describes the enabled hosts that OpenNebula does not monitor, although keepone knows no reason for that.
@@ -65,8 +61,8 @@ func (u Unmonitored) addProblem(service string, list *status.Problems) {
 	if u.Monitored == 0 {
 		rank = status.RankServiceDown
 	}
-	list.Report(rank, status.Finding{
-		Kind: status.KindMonitoring, Subject: status.AboutService(service),
+	list.AddAs(rank, status.Finding{
+		Kind: KindMonitoring, Subject: status.AboutService(service),
 		Title:  status.Fact("%s", u.Headline()),
 		Cause:  u.Reason,
 		Effect: UnmonitoredMeans,

@@ -10,20 +10,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// KindUnprotected is the kind of problem of a front-end whose VMs would not all restart.
-const KindUnprotected = "unprotected"
-
-// ProtectionAlert is raised by the holder of a front-end, which knows the VMs that it has reported before.
-var ProtectionAlert = status.Alert{Kind: KindUnprotected, Title: "VMs are not protected", Check: checkProtection}
-
 // ProtectionAdvice is what to do about VMs that are not protected.
 const ProtectionAdvice = "`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template"
 
-func checkProtection(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
+func protectionProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, summary := range Protections.Of(s.Extra) {
 		if isLeftUnprotected(&snapshot.State, summary) {
-			list.Report(status.RankAtRisk, status.Finding{
-				Kind: KindUnprotected, Subject: status.AboutService(summary.Service), Variant: KindUnprotected,
+			list.Add(status.Finding{
+				Kind: KindUnprotected, Subject: status.AboutService(summary.Service), Variant: KindUnprotected.ID,
 				Title:  status.Complete("No VM is protected"),
 				Cause:  "keepone's setup has not run in OpenNebula",
 				Effect: "keepone restarts no VM if its host fails",
@@ -37,14 +31,13 @@ func checkProtection(snapshot api.Snapshot, s status.Status, list *status.Proble
 		if summary.AtRisk == 0 {
 			continue
 		}
-		list.Report(status.RankAtRisk, status.Finding{
-			Kind: KindUnprotected, Subject: status.AboutService(summary.Service), Variant: KindUnprotected,
+		list.Add(status.Finding{
+			Kind: KindUnprotected, Subject: status.AboutService(summary.Service), Variant: KindUnprotected.ID,
 			Title:  status.Complete("%d %s not protected", summary.AtRisk, phrase.Plural(summary.AtRisk, "VM is", "VMs are")),
 			Effect: phrase.Plural(summary.AtRisk, "It may stay down if its host fails", "They may stay down if their host fails"),
 			Steps:  []string{protectionAdvice(&snapshot.State, summary)},
 		})
 	}
-	return true
 }
 
 // isLeftUnprotected reports whether a front-end waits for its setup. One without VMs counts too, unless keepone is about to

@@ -57,7 +57,7 @@ func ProtectionBasis(s *core.State, service core.ServiceName) string {
 // does not push the lines about a lost host off a small screen.
 var ProtectionStatus = status.Feature{
 	Fields: []status.Member{Protections}, Describe: describeProtection, Print: printProtection, Metrics: protectionMetrics,
-	Tolerance: addTolerance, Alerts: []status.Alert{ProtectionAlert},
+	Tolerance: addTolerance, Problems: protectionProblems,
 }
 
 func describeProtection(snapshot api.Snapshot, s *status.Status) {

@@ -28,7 +28,6 @@ const (
 var Status = status.Feature{
 	Fields: []status.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []status.Member{Forecasts},
 	Describe: describe, Problems: problems, Print: printLosses, Metrics: []status.Metric{vmsDown},
-	Alerts: []status.Alert{DriverAlert, MonitoringAlert, crashAlert},
 }
 
 func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
@@ -39,8 +38,8 @@ func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 		own := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra
 		name := core.ServiceName(svc.Name)
 		if left := OwnRepairs.Of(own)[name]; left.Count > 0 {
-			list.Report(status.RankAtRisk, status.Finding{
-				Kind: "repair", Subject: status.AboutService(name),
+			list.Add(status.Finding{
+				Kind: KindRepair, Subject: status.AboutService(name),
 				Title: status.Fact("a failure has left something to repair in OpenNebula"),
 				Cause: andMore(left.First, left.Count),
 				Steps: []string{"`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe"},
@@ -52,21 +51,24 @@ func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 			if awaitsRepair {
 				problem.Effect = "" // the service's own problem says what follows
 			}
-			list.Report(status.RankServiceDown, problem)
+			list.Add(problem)
 		}
 		if slices.Contains(OwnUnconnected.Of(own), name) {
-			list.Report(status.RankNotice, status.Finding{
-				Kind: "restart", Subject: status.AboutService(name),
+			list.Add(status.Finding{
+				Kind: kindRestart, Subject: status.AboutService(name),
 				Title: status.Fact("OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container"),
 				Steps: []string{"when a short outage is acceptable: `keepone service restart " + svc.Name + "`"},
 			})
 		}
 	}
+	driverProblems(snapshot, s, list)
+	monitoringProblems(snapshot, s, list)
+	crashProblems(snapshot, list)
 }
 
 func failedUnitProblem(svc status.Service, units []string) status.Finding {
 	return status.Finding{
-		Kind: "unit", Subject: status.AboutService(svc.Name),
+		Kind: kindFailedUnit, Subject: status.AboutService(svc.Name),
 		Title:  status.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), phrase.Plural(len(units), "has", "have")),
 		Effect: "When the start times out, keepone tries again",
 		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log show the cause", svc.Holder, units[0])},

@@ -141,30 +141,30 @@ func stoppedProblems(snapshot api.Snapshot, list *status.Problems) {
 	state := &snapshot.State
 	for _, service := range state.ServiceNames() {
 		stopped := StoppedOf(state, service)
-		f := status.Finding{Kind: "stopped-vms", Subject: status.AboutService(service)}
+		f := status.Finding{Kind: kindStoppedVMs, Subject: status.AboutService(service)}
 		count := len(stopped.All())
 		switch {
 		case count == 0:
 		case stopped.Due == 0:
 			f.Title = status.Fact("keepone has shut down %d %s", count, phrase.Plural(count, "VM", "VMs"))
 			f.Steps = []string{"keepone starts them again when the power is back. `keepone power status` shows details"}
-			f.JoinsCard = status.KindPower
-			list.Report(status.RankNotice, f)
+			f.JoinsCard = status.KindPower.ID
+			list.AddAs(status.RankNotice, f)
 		case state.Services[service].Stopped:
-			f.JoinsCard = status.KindPower // the start after a shutdown has not reached the front-end yet
+			f.JoinsCard = status.KindPower.ID // the start after a shutdown has not reached the front-end yet
 			f.Title = status.Fact("%d %s that keepone has shut down can't start, because the front-end is stopped", count, phrase.Plural(count, "VM", "VMs"))
 			f.Steps = []string{fmt.Sprintf("run `keepone service start %s`", service)}
-			list.Report(status.RankAtRisk, f)
+			list.Add(f)
 		default:
 			for _, wait := range stopped.Waits {
 				f.Title, f.Cause = status.Fact("not started again after the shutdown"), wait.Text()
 				if wait.For == ForOrder {
 					f.Steps = []string{"keepone starts VMs in the order of their priority, see KEEPONE_WAIT"}
-					list.Report(status.RankNotice, f)
+					list.AddAs(status.RankNotice, f)
 					continue
 				}
 				f.Steps = []string{"keepone starts such a VM as soon as it can. To leave it off, set KEEPONE_RESTART = no in its template"}
-				list.Report(status.RankAtRisk, f)
+				list.Add(f)
 			}
 		}
 	}

@@ -31,7 +31,7 @@ func TestStatusNamesStoppedVMsThatCannotStart(t *testing.T) {
 		}
 		got := ""
 		for _, p := range status.NewStatus(api.Snapshot{State: state}, []status.Feature{Status}).Problems {
-			if p.Kind == "stopped-vms" {
+			if p.Kind.ID == "stopped-vms" {
 				got += p.Text
 			}
 		}

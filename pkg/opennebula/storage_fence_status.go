@@ -44,7 +44,7 @@ func describeStorageFences(snapshot api.Snapshot, s *status.Status) {
 func storageFenceProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, h := range CutOffHosts.Of(s.Extra) {
 		name := core.NodeName(h.Name)
-		f := status.Finding{Kind: "storage-fence", Subject: status.AboutHost(name), Mutable: true}
+		f := status.Finding{Kind: kindStorageFence, Subject: status.AboutHost(name), Mutable: true}
 		node, isNode := snapshot.State.Nodes[name]
 		hasJustReturned := isNode && snapshot.Facts.Now.Sub(node.Since) < slowRelease
 		reassignedAddressProblems(&snapshot.State, name, list)
@@ -56,7 +56,7 @@ func storageFenceProblems(snapshot api.Snapshot, s status.Status, list *status.P
 			}
 			f.Title = status.It("was removed while it was cut off from Ceph, so no machine with its addresses can use Ceph")
 			f.Steps = []string{"make sure that it is off or has rebooted", "Only then run " + strings.Join(commands, " and ")}
-			list.Report(status.RankMinor, f)
+			list.AddAs(status.RankMinor, f)
 		case h.Failure != "" && !hasJustReturned:
 			f.Title = status.It("stays cut off from Ceph and gets no VMs, because keepone can't release it")
 			f.Cause = h.Failure
@@ -64,7 +64,7 @@ func storageFenceProblems(snapshot api.Snapshot, s status.Status, list *status.P
 				"if an old VM or libvirt hangs there, reboot " + h.Name,
 				"If a permission is missing, run the script that `keepone ceph setup` prints. keepone then releases it automatically",
 			}
-			list.Report(status.RankAtRisk, f)
+			list.Add(f)
 		}
 	}
 }
@@ -77,8 +77,8 @@ func reassignedAddressProblems(state *core.State, fenced core.NodeName, list *st
 		if !isReassigned {
 			continue
 		}
-		list.Report(status.RankAtRisk, status.Finding{
-			Kind: "storage-fence", Subject: status.AboutHost(owner), Mutable: true,
+		list.Add(status.Finding{
+			Kind: kindStorageFence, Subject: status.AboutHost(owner), Mutable: true,
 			Title: status.It("has the address %s of %s, which is cut off from Ceph", address, fenced),
 			Cause: fmt.Sprintf("%s can't use Ceph while that address is on the blocklist, and no more VMs of %s are restarted", owner, fenced),
 			Steps: []string{
@@ -101,8 +101,8 @@ func leftRunningProblems(snapshot api.Snapshot, list *status.Problems) {
 		for _, vm := range fence.LeftRunning {
 			ids = AddName(ids, strconv.Itoa(vm))
 		}
-		list.Report(status.RankMinor, status.Finding{
-			Kind: "storage-fence", Subject: status.AboutHost(name), Mutable: true,
+		list.AddAs(status.RankMinor, status.Finding{
+			Kind: kindStorageFence, Subject: status.AboutHost(name), Mutable: true,
 			Title: status.Fact("%s may have had I/O errors", nameVMs(ids, len(fence.LeftRunning))),
 			Cause: "the host was cut off from Ceph, and keepone does not restart a VM with a TPM",
 			Steps: []string{"check each guest", "To restart one, run `onevm poweroff --hard ID` and `onevm resume ID`"},

@@ -35,7 +35,7 @@ func TestStatusOfAStorageFence(t *testing.T) {
 		Status.Print(&p, status)
 		problem := ""
 		for _, found := range status.Problems {
-			if found.Kind == "storage-fence" {
+			if found.Kind.ID == "storage-fence" {
 				problem = found.Text + found.Next
 			}
 		}

@@ -56,8 +56,8 @@ func unconfirmedProblems(snapshot api.Snapshot, list *status.Problems) {
 	state := &snapshot.State
 	for _, service := range slices.Sorted(maps.Keys(state.Rows(UnconfirmedVMs.Name))) {
 		for _, group := range UnconfirmedOf(state, core.ServiceName(service)).Groups {
-			list.Report(status.RankAtRisk, status.Finding{
-				Kind: "unconfirmed", Subject: status.AboutService(service),
+			list.Add(status.Finding{
+				Kind: kindUnconfirmed, Subject: status.AboutService(service),
 				Title: status.Fact("%s", group.vms()),
 				Cause: group.Reason,
 				Steps: []string{fmt.Sprintf("keepone does not start such a VM. `keepone opennebula reconcile %s` says what to check", service)},
@@ -65,10 +65,6 @@ func unconfirmedProblems(snapshot api.Snapshot, list *status.Problems) {
 		}
 	}
 }
-
-// KindRollbackNotDone is the kind of the problem that a rollback leaves if it fails before the front-end has stopped,
-// or if `keepone recover` loses it before the VMs are compared.
-const KindRollbackNotDone = "rollback-not-done"
 
 // rollbackStartTime is more than a rollback needs from its announcement until its request.
 const rollbackStartTime = time.Minute
@@ -89,8 +85,8 @@ func rollbackProblems(snapshot api.Snapshot, list *status.Problems) {
 			if isGateClosed {
 				title = status.Fact("nobody can start, stop or change a VM until keepone has compared the database with every host")
 			}
-			list.Report(status.RankAtRisk, status.Finding{
-				Kind: "comparison", Subject: status.AboutService(name), JoinsCard: status.CardID("repair", name),
+			list.Add(status.Finding{
+				Kind: kindComparison, Subject: status.AboutService(name), JoinsCard: status.CardID(KindRepair, name),
 				Title: title,
 				Steps: []string{fmt.Sprintf("`keepone opennebula reconcile %s` shows what the comparison waits for", name)},
 			})
@@ -98,7 +94,7 @@ func rollbackProblems(snapshot api.Snapshot, list *status.Problems) {
 		if !service.TurnedBack.Pending() || !runsAsBefore || !hasEnded {
 			continue
 		}
-		list.Report(status.RankAtRisk, status.Finding{
+		list.Add(status.Finding{
 			Kind: KindRollbackNotDone, Subject: status.AboutService(name),
 			Title: status.Fact("a %s was started but not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
 			Steps: []string{fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name)},

@@ -33,13 +33,13 @@ func (p *Cluster) daemonProblems(by string) []status.Finding {
 	switch {
 	case p.CorosyncQuorate == nil:
 		list = append(list, status.Finding{
-			Kind:  "pacemaker",
+			Kind:  kindPacemaker,
 			Title: status.Fact("corosync on %s does not respond, so its quorum is not known", by),
 			Steps: []string{"on " + by + ": `systemctl status corosync`, `corosync-quorumtool -s`"},
 		})
 	case !*p.CorosyncQuorate:
 		list = append(list, status.Finding{
-			Kind:   status.KindQuorum,
+			Kind: status.KindQuorum, Rank: status.RankNodeLost,
 			Title:  status.Fact("corosync on %s has no quorum", by),
 			Effect: "Pacemaker starts nothing there. With no-quorum-policy=stop it also stops the services",
 			Steps:  []string{"power on the missing nodes, or repair their links"},
@@ -47,7 +47,7 @@ func (p *Cluster) daemonProblems(by string) []status.Finding {
 	}
 	if p.Age < 0 || p.Problem != "" {
 		list = append(list, status.Finding{
-			Kind:  "pacemaker",
+			Kind:  kindPacemaker,
 			Title: status.Fact("Pacemaker on %s does not respond", by),
 			Cause: p.Problem,
 			Steps: []string{"on " + by + ": `systemctl status pacemaker`, `crm_mon -1`"},
@@ -55,7 +55,7 @@ func (p *Cluster) daemonProblems(by string) []status.Finding {
 	}
 	if p.Age >= 0 && p.DC == "" {
 		list = append(list, status.Finding{
-			Kind:   "pacemaker",
+			Kind:   kindPacemaker,
 			Title:  status.Fact("Pacemaker has no DC"),
 			Effect: "Nothing is started or moved",
 			Wait:   true,
@@ -75,7 +75,7 @@ func (p *Cluster) configurationProblems(maintenance bool) []status.Finding {
 			command = "`keepone maintenance off`, which turns off Pacemaker's maintenance mode too"
 		}
 		list = append(list, status.Finding{
-			Kind:   "maintenance",
+			Kind:   kindMaintenance,
 			Title:  status.Fact("Pacemaker is in maintenance-mode"),
 			Effect: "Nothing is started, stopped or monitored",
 			Steps:  []string{"when the work is done: " + command},
@@ -83,7 +83,7 @@ func (p *Cluster) configurationProblems(maintenance bool) []status.Finding {
 	}
 	if !p.StonithEnabled {
 		list = append(list, status.Finding{
-			Kind:   "stonith",
+			Kind:   kindStonith,
 			Title:  status.Fact("stonith-enabled is false"),
 			Effect: "Pacemaker would start a service again before the lost node is fenced. keepone refuses that start",
 			Steps:  []string{"`pcs property set stonith-enabled=true`. " + showsOthers},
@@ -92,7 +92,7 @@ func (p *Cluster) configurationProblems(maintenance bool) []status.Finding {
 	for _, agent := range []string{controllerAgent, "stonith:fence_keepone"} {
 		if !slices.ContainsFunc(p.Resources, func(r Resource) bool { return r.Agent == agent }) {
 			list = append(list, status.Finding{
-				Kind:  "setup",
+				Kind: status.KindSetup, Rank: status.RankNodeLost,
 				Title: status.Fact("Pacemaker has no resource for %s", agent),
 				Steps: []string{"`keepone pacemaker setup` prints the command that adds it. " + showsOthers},
 			})
@@ -113,7 +113,7 @@ func (p *Cluster) resourceProblems() []status.Finding {
 	}
 	for _, b := range p.Bans {
 		list = append(list, status.Finding{
-			Kind: "ban", Subject: aboutResource(b.Resource),
+			Kind: kindBan, Subject: aboutResource(b.Resource),
 			Title: status.It("can't run on %s", b.Node),
 			Cause: "a command such as `pcs resource move` or `ban` has left a constraint",
 			Steps: []string{"if you don't need the constraint: `pcs resource clear " + b.Resource + "`"},
@@ -128,21 +128,21 @@ func (p *Cluster) stateProblems(r Resource) []status.Finding {
 	switch {
 	case r.Blocked:
 		return []status.Finding{{
-			Kind: "failed", Subject: aboutResource(r.ID),
+			Kind: kindFailed, Subject: aboutResource(r.ID),
 			Title: status.It("is blocked"),
 			Cause: "Pacemaker could not stop it",
 			Steps: []string{"find out why on " + terminal.Dash(nodes), "Then: `pcs resource cleanup " + r.ID + "`"},
 		}}
 	case r.Failed:
 		return []status.Finding{{
-			Kind: "failed", Subject: aboutResource(r.ID),
+			Kind: kindFailed, Subject: aboutResource(r.ID),
 			Title: status.It("failed on %s", nodes),
 			Wait:  true,
 			Steps: []string{"wait: Pacemaker tries again. `crm_mon -1rf` shows the reason"},
 		}}
 	case !r.Managed && !p.MaintenanceMode:
 		return []status.Finding{{
-			Kind: "unmanaged", Subject: aboutResource(r.ID),
+			Kind: kindUnmanaged, Subject: aboutResource(r.ID),
 			Title: status.Fact("Pacemaker does not manage it"),
 			Steps: []string{"when the work is done: `pcs resource manage " + r.ID + "`"},
 		}}
@@ -152,7 +152,7 @@ func (p *Cluster) stateProblems(r Resource) []status.Finding {
 
 func disabledProblem(r Resource) status.Finding {
 	f := status.Finding{
-		Kind: "disabled", Subject: aboutResource(r.Disabled),
+		Kind: kindDisabled, Subject: aboutResource(r.Disabled),
 		Title: status.It("is disabled in Pacemaker, so it does not start"),
 		Steps: []string{"when the work is done: `pcs resource enable " + r.Disabled + "`"},
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -15,16 +14,11 @@ import (
 // OwnSpared says why a daemon holds back Pacemaker's request to fence each node.
 const OwnSpared api.Field[map[core.NodeName]core.Verdict] = "SparedFromPacemaker"
 
-const kindSpared = "unfenced"
-
-// sparedAlert is for a wait that outlasts the reboot of a switch.
-var sparedAlert = status.Alert{Kind: kindSpared, Title: "Pacemaker is waiting for a fence", After: core.NetworkEventWait + time.Minute, Check: checkSpared}
-
-// checkSpared reports each node that Pacemaker wants fenced, and that keepone leaves on.
-func checkSpared(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
+// sparedProblems reports each node that Pacemaker wants fenced, and that keepone leaves on.
+func sparedProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	p := StatusOf.Of(s.Extra)
 	if p == nil {
-		return true
+		return
 	}
 	for _, n := range p.Nodes {
 		node := core.NodeName(n.Name)
@@ -35,14 +29,16 @@ func checkSpared(snapshot api.Snapshot, s status.Status, list *status.Problems) 
 		f := sparedProblem(snapshot, node, verdict)
 		down := p.awaitingStart(s)
 		if len(down) == 0 {
-			list.Report(status.RankNodeLost, f)
+			list.Add(f)
 			continue
 		}
 		f.Title = status.It("is not fenced, so Pacemaker does not start %s", terminal.Names(down, "and"))
 		f.Pressing = true
-		list.Report(status.RankServiceDown, f)
+		list.AddAs(status.RankServiceDown, f)
 	}
-	return p.Age >= 0 && p.Problem == ""
+	if p.Age < 0 || p.Problem != "" {
+		list.CannotTell(kindSpared, kindMaintenance, kindStonith, kindBan, kindFailed, kindUnmanaged, kindDisabled, status.KindSetup)
+	}
 }
 
 // verdictOn returns the verdict of whichever daemon has got Pacemaker's request.

@@ -16,7 +16,6 @@ const StatusOf api.Field[*Cluster] = "pacemaker"
 // Status is this feature's part of a status.
 var Status = status.Feature{
 	Fields: []status.Member{StatusOf}, Excludes: excludedNodes, Problems: problems, Print: printCluster,
-	Alerts: []status.Alert{sparedAlert},
 	Describe: func(snapshot api.Snapshot, s *status.Status) {
 		StatusOf.Set(&s.Extra, newCluster(FactsOf.Of(snapshot.Facts.Extra)))
 	},
@@ -35,22 +34,23 @@ func excludedNodes(snapshot api.Snapshot) map[core.NodeName]string {
 	return all
 }
 
-func problems(_ api.Snapshot, s status.Status, list *status.Problems) {
+func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	p := StatusOf.Of(s.Extra)
 	if p == nil {
 		return
 	}
-	list.Report(status.RankNodeLost, p.problems(s.Seen.By, s.Maintenance != nil)...)
+	list.Add(p.problems(s.Seen.By, s.Maintenance != nil)...)
 	for _, node := range s.Nodes {
 		stopped := func(n Node) bool { return n.Name == node.Name && !n.Online && !n.Unclean }
 		if core.NodeState(node.State) == core.NodeOnline && slices.ContainsFunc(p.Nodes, stopped) {
-			list.Report(status.RankMinor, status.Finding{
-				Kind: "pacemaker", Subject: status.AboutNode(node.Name),
+			list.AddAs(status.RankMinor, status.Finding{
+				Kind: kindPacemaker, Subject: status.AboutNode(node.Name),
 				Title: status.Fact("Pacemaker does not run on it, so it can't run a service"),
 				Steps: []string{"on " + node.Name + ": `systemctl start corosync pacemaker`"},
 			})
 		}
 	}
+	sparedProblems(snapshot, s, list)
 }
 
 // Cluster is the state of Pacemaker and corosync, as read by the node in status.Status.Seen. It is

@@ -19,17 +19,14 @@ func addPowerProblems(snapshot api.Snapshot, list *status.Problems) {
 	st := NewPowerReport(snapshot).Power
 	if start := localStart(snapshot); start != nil {
 		// The missing quorum follows from this problem, so this one comes first.
-		others := list[status.RankNoQuorum]
-		list[status.RankNoQuorum] = nil
-		list.Report(status.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))
-		list.Add(status.RankNoQuorum, others...)
+		list.AddFirst(localStartProblem(snapshot.Facts.Self, start))
 	} else if power.Order != nil {
-		list.Report(status.RankServiceDown, shutdownProblem(power.Order, snapshot.Facts.Quorum))
+		list.AddAs(status.RankServiceDown, shutdownProblem(power.Order, snapshot.Facts.Quorum))
 	}
 	for _, u := range st.UPSes {
 		if u.Problem != "" {
-			list.Report(status.RankAtRisk, status.Finding{
-				Kind: "ups", Subject: status.AboutCluster(),
+			list.AddAs(status.RankAtRisk, status.Finding{
+				Kind: UPSUnreadable.kind(), Subject: status.AboutCluster(),
 				Title: status.Fact("the UPS %s can't be read", u.Name),
 				Cause: u.Problem,
 				Steps: []string{"check upsd and its driver: `upsc " + u.Name + "`. Until then keepone does not notice a power cut"},
@@ -41,13 +38,13 @@ func addPowerProblems(snapshot api.Snapshot, list *status.Problems) {
 	}
 	for _, u := range st.UPSes {
 		if u.Ignored && u.Problem == "" {
-			list.Report(status.RankAtRisk, ignoredProblem(u))
+			list.AddAs(status.RankAtRisk, ignoredProblem(u))
 		}
 	}
 	if draining := onBattery(st.UPSes, power); len(draining) > 0 {
-		list.Report(status.RankAtRisk, onBatteryProblem(draining, snapshot.State.Spec.Power, st.Asleep))
+		list.Add(onBatteryProblem(draining, snapshot.State.Spec.Power, st.Asleep))
 	} else if len(power.Asleep) > 0 {
-		list.Report(status.RankNotice, status.Finding{
+		list.AddAs(status.RankNotice, status.Finding{
 			Kind: status.KindPower, Subject: status.AboutCluster(),
 			Title:   status.Fact("nodes were powered off to save the battery"),
 			Cause:   power.Asleep[0].Doing(),
@@ -76,7 +73,7 @@ func onBattery(readings []UPS, power Power) []UPS {
 
 func ignoredProblem(u UPS) status.Finding {
 	return status.Finding{
-		Kind: "ups", Subject: status.AboutCluster(),
+		Kind: UPSUnreadable.kind(), Subject: status.AboutCluster(),
 		Title: status.Fact("the UPS %s is ignored", u.Name),
 		Cause: fmt.Sprintf("it has reported the state %q since the cluster started. keepone acts on it again when that changes", u.State),
 		Steps: []string{"check the mains power, the UPS and its driver: `upsc " + u.Name + "`", "If the battery really is running out: `keepone power off`"},

@@ -114,7 +114,7 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 			}
 			var list status.Problems
 			addPowerProblems(snapshot, &list)
-			got := slices.Concat(list[:]...)
+			got := list.All()
 			if !slices.EqualFunc(got, c.problems, func(p status.Problem, want string) bool { return strings.HasPrefix(p.Text, want) }) {
 				t.Errorf("the problems are %+v", got)
 			}
@@ -126,7 +126,7 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 func TestWaitForTheBatteryExplainsTheMissingQuorum(t *testing.T) {
 	snapshot := powerCase{noLeader: true, start: &LocalStart{Step: StepCharge, Waits: "u has no mains"}}.snapshot(t)
 	cards := status.NewStatus(snapshot, []status.Feature{Status}).Cards
-	if len(cards) != 1 || cards[0].ID != status.KindPower || !strings.Contains(strings.Join(cards[0].Steps, " "), "keepone power on") {
+	if len(cards) != 1 || cards[0].ID != status.KindPower.ID || !strings.Contains(strings.Join(cards[0].Steps, " "), "keepone power on") {
 		t.Errorf("the cards are %+v", cards)
 	}
 }

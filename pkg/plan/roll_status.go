@@ -50,13 +50,13 @@ func addRollProblem(r Roll, list *status.Problems) {
 		f.Expects = status.Expected{Drained: node} // its loss is no longer planned
 		f.Effect = "The roll's task on each node: " + r.What()
 		f.Steps = haltedSteps
-		list.Report(status.RankAtRisk, f)
+		list.AddAs(status.RankAtRisk, f)
 	case RollStopping:
-		list.Report(status.RankNotice, f)
+		list.Add(f)
 	default:
 		f.Title = status.Fact("a roll of %s is at %s", history.Person(r.By), headline)
 		f.Effect = "The roll's task on each node: " + r.What()
-		list.Report(status.RankNotice, f)
+		list.Add(f)
 	}
 }
 

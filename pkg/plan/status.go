@@ -30,10 +30,11 @@ func describe(snapshot api.Snapshot, s *status.Status) {
 	}
 }
 
-// The kinds of this feature's problems.
-const (
-	KindRoll = "roll"
-)
+// KindRoll is the kind of problem of a roll that runs or has halted.
+var KindRoll = status.Declare(status.Kind{
+	ID: "roll", Title: "A roll is unfinished", Rank: status.RankNotice,
+	Notified: status.ByEvents, AllowsPlannedWork: true,
+})
 
 func problems(snapshot api.Snapshot, _ status.Status, list *status.Problems) {
 	addRollProblem(CurrentRoll(&snapshot.State), list)

@@ -23,22 +23,29 @@ const (
 // UPSFindingKind identifies a finding. It is also the ID for `keepone mute`.
 type UPSFindingKind string
 
-// The kinds of finding. Each begins with "ups", so that a roll ignores it.
-const (
-	UPSUnreadable     UPSFindingKind = "ups"
-	UPSUnreachable    UPSFindingKind = "ups-unreachable"
-	UPSOnNode         UPSFindingKind = "ups-on-node"
-	UPSNoCommand      UPSFindingKind = "ups-command"
-	UPSNoUser         UPSFindingKind = "ups-user"
-	UPSLogin          UPSFindingKind = "ups-login"
-	UPSDelay          UPSFindingKind = "ups-delay"
-	UPSWeak           UPSFindingKind = "ups-charge"
-	UPSOutletsOff     UPSFindingKind = "ups-outlets"
-	UPSForcedShutdown UPSFindingKind = "ups-fsd"
-	UPSReplaceBattery UPSFindingKind = "ups-battery"
-	UPSNoThreshold    UPSFindingKind = "ups-threshold"
-	UPSUpsmon         UPSFindingKind = "ups-upsmon"
-	UPSUpsmonOnNode   UPSFindingKind = "ups-upsmon-on-node"
+func declareUPSKind(id, title string) UPSFindingKind {
+	status.Declare(status.Kind{ID: id, Title: title, Rank: status.RankMinor, AllowsPlannedWork: true, HasCheck: true})
+	return UPSFindingKind(id)
+}
+
+func (k UPSFindingKind) kind() *status.Kind { return status.KindOf(string(k)) }
+
+// The kinds of finding.
+var (
+	UPSUnreadable     = declareUPSKind("ups", "A UPS can't be read")
+	UPSUnreachable    = declareUPSKind("ups-unreachable", "A node can't reach a UPS")
+	UPSOnNode         = declareUPSKind("ups-on-node", "upsd runs on a node")
+	UPSNoCommand      = declareUPSKind("ups-command", "A UPS can't be switched off")
+	UPSNoUser         = declareUPSKind("ups-user", "A UPS has no user")
+	UPSLogin          = declareUPSKind("ups-login", "A UPS refuses the login")
+	UPSDelay          = declareUPSKind("ups-delay", "A UPS switches off too early")
+	UPSWeak           = declareUPSKind("ups-charge", "A battery does not charge")
+	UPSOutletsOff     = declareUPSKind("ups-outlets", "The outlets of a UPS are off")
+	UPSForcedShutdown = declareUPSKind("ups-fsd", "A UPS is marked for a forced shutdown")
+	UPSReplaceBattery = declareUPSKind("ups-battery", "A battery must be replaced")
+	UPSNoThreshold    = declareUPSKind("ups-threshold", "A UPS has no threshold for a low battery")
+	UPSUpsmon         = declareUPSKind("ups-upsmon", "upsmon would interfere with a shutdown")
+	UPSUpsmonOnNode   = declareUPSKind("ups-upsmon-on-node", "upsmon runs on a node")
 )
 
 // UPSFinding is something that would go wrong in a power outage.
@@ -55,9 +62,11 @@ type UPSFinding struct {
 
 // newUPSFinding returns a finding about a UPS, or about none if ups is empty.
 func newUPSFinding(kind UPSFindingKind, ups string, severity core.Severity, parts status.Finding) UPSFinding {
-	parts.Kind, parts.Subject = string(kind), status.AboutCluster()
-	problem := parts.Problem()
-	return UPSFinding{Kind: kind, UPS: ups, Severity: severity, Text: problem.Text, Next: problem.Next, parts: &parts}
+	parts.Kind, parts.Subject = kind.kind(), status.AboutCluster()
+	if severity != core.SeverityWarning {
+		parts.Rank = status.RankNotice
+	}
+	return UPSFinding{Kind: kind, UPS: ups, Severity: severity, Text: parts.Text(), Next: parts.Next(), parts: &parts}
 }
 
 // UPSFindings returns the findings for the checks of the nodes, the warnings first.
@@ -370,11 +379,7 @@ func currentUPSFindings(snapshot api.Snapshot) []UPSFinding {
 // addUPSFindings adds a problem for each finding.
 func addUPSFindings(snapshot api.Snapshot, list *status.Problems) {
 	for _, f := range currentUPSFindings(snapshot) {
-		rank := status.RankNotice
-		if f.Severity == core.SeverityWarning {
-			rank = status.RankMinor
-		}
-		list.Report(rank, *f.parts)
+		list.Add(*f.parts)
 	}
 }
 

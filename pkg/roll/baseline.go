@@ -5,11 +5,9 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/plan/step"
 	"github.com/keepone-ha/keepone/pkg/status"
@@ -40,20 +38,12 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 	return o, err
 }
 
-// unrelated lists the kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates, the
-// quorum and Ceph are checked separately.
-var unrelated = []string{
-	plan.KindRoll, status.KindBackup, "backup-damage", "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
-	status.KindTolerance, opennebula.KindUnprotected,
-}
-
 // problems returns the relevant problems, by a key that is stable while they last.
 func (o observation) problems() map[string]status.Problem {
 	all := map[string]status.Problem{}
 	for _, p := range slices.Backward(o.status.Problems) {
-		isUnrelated := slices.Contains(unrelated, p.Kind) || strings.HasPrefix(p.Kind, "notify") || strings.HasPrefix(p.Kind, "ups-")
-		if p.Severity != core.SeverityInfo && !isUnrelated {
-			all[p.About+" "+p.Kind] = p
+		if p.Severity != core.SeverityInfo && !p.Kind.AllowsPlannedWork {
+			all[p.About+" "+p.Kind.ID] = p
 		}
 	}
 	return all

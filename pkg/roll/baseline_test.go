@@ -21,14 +21,16 @@ func wellObserved() observation {
 		{Name: "one", State: status.StateRunning, Next: []string{"a", "c"}},
 		{Name: "stopped", Next: []string{"a", "b", "c"}},
 	}
-	o.status.Problems = []status.Problem{{About: "b", Kind: "known", Severity: core.SeverityWarning}}
+	o.status.Problems = []status.Problem{{About: "b", Finding: status.Finding{Kind: status.KindOf("known")}, Severity: core.SeverityWarning}}
 	return o
 }
 
 func TestWhatIsWorseThanBefore(t *testing.T) {
 	problem := func(kind string, severity core.Severity) func(*observation) {
 		return func(o *observation) {
-			p := status.Finding{Kind: kind, Subject: status.AboutNode("c"), Title: status.Fact("a link is silent").For(12)}.Problem()
+			var list status.Problems
+			list.Add(status.Finding{Kind: status.KindOf(kind), Subject: status.AboutNode("c"), Title: status.Fact("a link is silent").For(12)})
+			p := list.All()[0]
 			p.Severity = severity
 			o.status.Problems = append(o.status.Problems, p)
 		}
@@ -52,9 +54,8 @@ func TestWhatIsWorseThanBefore(t *testing.T) {
 		}, ""},
 		{problem("link", core.SeverityWarning), "node c: a link is silent"},
 		{problem("link", core.SeverityInfo), ""},
-		{problem(plan.KindRoll, core.SeverityWarning), ""},
+		{problem(plan.KindRoll.ID, core.SeverityWarning), ""},
 		{problem("ups-login", core.SeverityWarning), ""},
-		{problem("notify-target", core.SeverityWarning), ""},
 	} {
 		now := wellObserved()
 		c.change(&now)

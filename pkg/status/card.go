@@ -50,38 +50,6 @@ type Manual struct {
 	Section string `json:"section"`
 }
 
-// The kinds of problem that other packages refer to.
-const (
-	KindQuorum  = "quorum"
-	KindLost    = "lost" // a node or host does not respond
-	KindBMC     = "bmc"
-	KindStorage = "storage"
-	KindNetwork = "network"
-	KindBackup  = "backup"
-	KindDrained = "drained"
-	KindVMs     = "guests" // virtual machines of a lost host are down
-	KindPower   = "power"  // the cluster is on battery, or shuts down or starts
-
-	KindDriver     = "driver"     // a driver of OpenNebula fails
-	KindMonitoring = "monitoring" // OpenNebula does not monitor a host
-)
-
-const (
-	kindDown       = "down"    // a service does not run
-	kindFence      = "fence"   // a fence is open
-	kindFencing    = "fencing" // a fence would not be possible
-	kindDevice     = "device"  // a fence device responds, but may fail during a fence
-	kindCandidates = "candidates"
-	kindDaemon     = "daemon"
-	kindLink       = "link"
-	kindPowerOffs  = "power-offs"
-)
-
-// CardID returns the ID of the card for a kind of problem of a node, a host or a service.
-func CardID[Name ~string](kind string, name Name) string {
-	return strings.TrimSuffix(kind+"/"+string(name), "/")
-}
-
 // Card returns the card that shows a cause, alone or with others of its kind.
 func (s Status) Card(id string) (Card, bool) {
 	for _, c := range s.Cards {
@@ -95,7 +63,7 @@ func (s Status) Card(id string) (Card, bool) {
 // CardOf returns the card that says why a service is down.
 func (s Status) CardOf(service core.ServiceName) (Card, bool) {
 	for _, p := range s.Problems {
-		if p.Kind == kindDown && p.Finding().Subject == AboutService(service) {
+		if p.Kind == kindDown && p.Subject == AboutService(service) {
 			return s.Card(p.cause)
 		}
 	}
@@ -170,13 +138,13 @@ func (c Card) order() int {
 
 // causeOf returns the ID of the card that a problem belongs to.
 func (b builder) causeOf(p Problem, s Status) string {
-	f := p.Finding()
+	f := p.Finding
 	name := f.Subject.Name
 	node := core.NodeName(name)
 	isAboutNode := f.Subject.Kind == SubjectNode
 	// The VMs of a lost node share its card if the same confirmation starts both them and the services.
 	vmsNeedConfirmation := f.Subject.Kind == SubjectHost && f.NeedsConfirmation
-	id := CardID(p.Kind, name)
+	id := p.CardID()
 	switch {
 	case (isAboutNode || vmsNeedConfirmation) && b.isLost(node):
 		id = CardID(KindLost, name)
@@ -191,10 +159,8 @@ func (b builder) causeOf(p Problem, s Status) string {
 			id = cmp.Or(b.causeOfHolder(s.Services[at]), id)
 		}
 	}
-	kind, _, _ := strings.Cut(id, "/")
-	needsQuorum := kind == KindLost || kind == kindDown || kind == kindFence
-	if needsQuorum && !s.Quorum {
-		return KindQuorum
+	if KindOf(id).NeedsQuorum && !s.Quorum {
+		return KindQuorum.ID
 	}
 	return id
 }
@@ -233,10 +199,9 @@ func (b builder) waitsForPowerOff(svc Service) bool {
 // "".
 func (b builder) causeOfNoCandidate(svc Service, s Status) string {
 	for _, p := range s.Problems {
-		subject := p.Finding().Subject
+		subject := p.Subject
 		isOtherNode := subject.Kind == SubjectNode && subject.Name != svc.Holder
-		excludes := slices.Contains([]string{KindLost, KindStorage, kindDaemon, kindFencing}, p.Kind)
-		if isOtherNode && excludes && b.eligible(core.NodeName(subject.Name), core.ServiceName(svc.Name)) {
+		if isOtherNode && p.Kind.ExcludesNode && b.eligible(core.NodeName(subject.Name), core.ServiceName(svc.Name)) {
 			return b.causeOf(p, s)
 		}
 	}
@@ -245,7 +210,8 @@ func (b builder) causeOfNoCandidate(svc Service, s Status) string {
 
 // card returns the card for the problems of one cause, which must be sorted with the most severe first.
 func (b builder) card(id string, problems []Problem, s Status) Card {
-	kind, name, _ := strings.Cut(id, "/")
+	kind := KindOf(id)
+	_, name, _ := strings.Cut(id, "/")
 	c := Card{ID: id, Severity: severityOf(problems), Steps: []string{}, Details: problems, problems: problems, name: name}
 	_, member := b.state.Nodes[core.NodeName(name)]
 	switch {
@@ -264,7 +230,7 @@ func (b builder) card(id string, problems []Problem, s Status) Card {
 // severityOf returns the severity of the worst problem that planned work does not explain.
 func severityOf(problems []Problem) core.Severity {
 	for _, p := range problems {
-		if !p.isExpected && !p.Finding().Planned {
+		if !p.isExpected && !p.Planned {
 			return p.Severity
 		}
 	}
@@ -275,7 +241,7 @@ func severityOf(problems []Problem) core.Severity {
 func drainedCards(s Status) []Card {
 	cards := []Card{}
 	for _, n := range s.Nodes {
-		expectsDrain := func(p Problem) bool { return p.Finding().Expects.includesDrainOf(n.Name) }
+		expectsDrain := func(p Problem) bool { return p.Expects.includesDrainOf(n.Name) }
 		if n.Standby && n.State == string(core.NodeOnline) && !slices.ContainsFunc(s.Problems, expectsDrain) {
 			cards = append(cards, Card{
 				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: n.Name + " is drained, and runs no services", name: n.Name,
@@ -317,12 +283,12 @@ func fold(cards []Card) []Card {
 // likeness returns a key that is equal for cards that can be folded. A card with manual steps for one particular
 // node is never folded. Nor is a critical card that can be muted, because muting needs the card's own ID.
 func (c Card) likeness() string {
-	kind, _, _ := strings.Cut(c.ID, "/")
+	kind := KindOf(c.ID)
 	needsOwnID := kind == KindLost || kind == kindFence || c.CanBeMuted()
 	if c.Severity == core.SeverityCritical && needsOwnID {
 		return c.ID
 	}
-	return fmt.Sprint(kind, c.Severity, c.Wait, c.Muted != nil, c.variant)
+	return fmt.Sprint(kind.ID, c.Severity, c.Wait, c.Muted != nil, c.variant)
 }
 
 func joinCards(same []Card) Card {

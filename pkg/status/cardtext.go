@@ -14,9 +14,9 @@ import (
 
 // wordProblem fills in a card's texts from the problem that is its cause.
 func (b builder) wordProblem(c *Card, s Status) {
-	kind, _, _ := strings.Cut(c.ID, "/")
-	isCause := func(p Problem) bool { return p.Kind == kind }
-	f := c.Details[max(0, slices.IndexFunc(c.Details, isCause))].Finding()
+	kind := KindOf(c.ID)
+	isCause := func(p Problem) bool { return p.Kind.ID == kind.ID }
+	f := c.Details[max(0, slices.IndexFunc(c.Details, isCause))].Finding
 	c.Title = b.title(f)
 	c.Text = b.sentence(Sentences(f.Cause, f.Effect))
 	c.Steps = b.steps(f)

@@ -9,9 +9,6 @@ import (
 
 // This file merges the cards of causes that follow from each other, such as a roll and the reboot of its node.
 
-// absenceKinds lists the cards that a node causes by shutting down, being off and booting.
-var absenceKinds = []string{KindLost, KindStorage, KindNetwork, kindDaemon, kindLink}
-
 // includesDrainOf reports whether the drain of a node is part of the planned work.
 func (e Expected) includesDrainOf(node string) bool {
 	return e.Cluster || slices.Contains(e.Drained, node) || slices.Contains(e.Absent, node)
@@ -31,14 +28,14 @@ func (b builder) mergeCauses(s Status) map[string][]string {
 		}
 	}
 	for i := range s.Problems {
-		f, cause := s.Problems[i].Finding(), s.Problems[i].cause
+		f, cause := s.Problems[i].Finding, s.Problems[i].cause
 		lost := CardID(KindLost, f.Subject.Name)
 		switch {
 		case f.JoinsCard != "" && s.hasCause(f.JoinsCard):
 			move(cause, f.JoinsCard, false)
 		case !f.FollowsLoss || !s.hasCause(lost):
 		case cause == lost:
-			included[lost] = append(included[lost], CardID(f.Kind, f.Subject.Name))
+			included[lost] = append(included[lost], f.CardID())
 		case b.waitsForFence(f.Subject.Name, s):
 			move(cause, lost, false)
 		default:
@@ -46,7 +43,7 @@ func (b builder) mergeCauses(s Status) map[string][]string {
 		}
 	}
 	for i := range s.Problems {
-		expected := s.Problems[i].Finding().Expects
+		expected := s.Problems[i].Expects
 		for _, other := range s.Problems {
 			if b.isExplained(other.cause, expected, s) {
 				move(other.cause, s.Problems[i].cause, true)
@@ -64,13 +61,14 @@ func (s Status) hasCause(id string) bool {
 // about the node.
 func (b builder) waitsForFence(node string, s Status) bool {
 	down, _ := heldBy(s, node)
-	needsConfirmation := func(p Problem) bool { return p.Finding().Subject.Name == node && p.Finding().NeedsConfirmation }
+	needsConfirmation := func(p Problem) bool { return p.Subject.Name == node && p.NeedsConfirmation }
 	return len(down) > 0 || b.openFence(core.NodeName(node)) != nil || slices.ContainsFunc(s.Problems, needsConfirmation)
 }
 
 // isExplained reports whether planned work explains all problems of a cause.
 func (b builder) isExplained(cause string, expected Expected, s Status) bool {
-	kind, name, _ := strings.Cut(cause, "/")
+	kind := KindOf(cause)
+	_, name, _ := strings.Cut(cause, "/")
 	switch {
 	case !expected.Cluster && !slices.Contains(expected.Absent, name):
 		return false
@@ -85,5 +83,5 @@ func (b builder) isExplained(cause string, expected Expected, s Status) bool {
 	case kind == KindLost && b.waitsForFence(name, s):
 		return expected.Cluster && b.state.Maintenance.On
 	}
-	return slices.Contains(absenceKinds, kind)
+	return kind.FollowsAbsence
 }

@@ -28,7 +28,7 @@ func (b builder) certificateProblems(node Node) []Finding {
 		return nil
 	}
 	return []Finding{{
-		Kind: "certificate", Subject: AboutNode(node.Name), Variant: "node",
+		Kind: kindCertificate, Subject: AboutNode(node.Name), Variant: "node",
 		Title:  Its("certificate %s", text),
 		Effect: "The node continues to work after that",
 		Steps: []string{"renew it on a quiet day: drain " + node.Name + ", then let it join again. " +
@@ -41,7 +41,7 @@ func (b builder) caProblems() []Finding {
 	for _, node := range b.state.NodeNames() {
 		if text := b.certificateEndText(b.facts.Own[node].Certificate.CA); text != "" {
 			return []Finding{{
-				Kind: "certificate", Subject: AboutCluster(),
+				Kind: kindCertificate, Subject: AboutCluster(),
 				Title:  Fact("the certificate of its CA %s", text),
 				Effect: "The members continue to work after that, but no node can join or be replaced",
 				Steps:  []string{"plan a new cluster: that is the only way to get a new CA. The volumes in Ceph can move to it"},

@@ -18,8 +18,7 @@ type Feature struct {
 	Describe              func(api.Snapshot, *Status)
 	// Excludes returns the nodes on which no service would start, each with the reason.
 	Excludes func(api.Snapshot) map[core.NodeName]string
-	Problems func(api.Snapshot, Status, *Problems) // those without a notification of their own
-	Alerts   []Alert
+	Problems func(api.Snapshot, Status, *Problems)
 	// Tolerance adds what else would not survive the loss of a machine, or is not known to.
 	Tolerance func(api.Snapshot, Status, *Tolerance)
 	// PrintService writes lines below the table of services, and Print a section after the nodes.
@@ -74,46 +73,3 @@ func (s Status) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainStatu
 
 // MarshalJSON implements json.Marshaler.
 func (s Service) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainService(s)) }
-
-// Rank is the severity of a problem. The status lists the lowest rank first.
-type Rank int
-
-// The ranks.
-const (
-	RankNoQuorum    Rank = iota // nothing can be started or moved
-	RankServiceDown             // a service is down, or this problem keeps it down
-	RankNodeLost                // a node is lost
-	RankAtRisk                  // the next failure would take a service down, or keep it down
-	RankMinor                   // the services are not affected
-	RankNotice                  // not a problem yet
-	rankCount
-)
-
-// Problems contains the problems of each rank, in the order in which they were added.
-type Problems [rankCount][]Problem
-
-// Add adds problems, and sets their severity from the rank.
-func (r *Problems) Add(at Rank, problems ...Problem) {
-	for _, p := range problems {
-		p.Severity = at.severity()
-		r[at] = append(r[at], p)
-	}
-}
-
-// Report adds a problem for each finding.
-func (r *Problems) Report(at Rank, findings ...Finding) {
-	for _, f := range findings {
-		r.Add(at, f.Problem())
-	}
-}
-
-func (at Rank) severity() core.Severity {
-	switch at {
-	case RankNoQuorum, RankServiceDown:
-		return core.SeverityCritical
-	case RankNotice:
-		return core.SeverityInfo
-	case RankNodeLost, RankAtRisk, RankMinor, rankCount:
-	}
-	return core.SeverityWarning
-}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
@@ -33,7 +32,7 @@ type FenceCheckNode struct {
 	table          string // the machine's table in the cluster document
 	unverifiedGUID string // reported by a BMC whose identity is not checked
 	tellsIdentity  bool
-	devices        []Problem // see builder.deviceProblems
+	devices        []Finding // see builder.deviceProblems
 	sameGUID       []string  // nodes whose BMCs report the same GUID
 }
 
@@ -182,11 +181,11 @@ func FenceCheckProblems(c FenceCheck) []string {
 			}
 		}
 		for _, p := range node.devices {
-			problems.add(node.Name+":", p.Text+". "+terminal.Capitalize(p.Next))
+			problems.add(node.Name+":", p.Advice())
 		}
 		if node.Identity == identityNotChecked && node.tellsIdentity {
 			p := uncheckedIdentityProblem(Subject{SubjectKind(node.table), node.Name}, node.unverifiedGUID, node.sameGUID)
-			problems.add(node.Name+":", p.Text+". "+terminal.Capitalize(p.Next))
+			problems.add(node.Name+":", p.Advice())
 		}
 		if !node.CanBeFenced && len(node.Fencing) == 0 {
 			problems.add(node.Name, "can't be fenced, because its BMC can't be used: "+node.BMC)

@@ -1,21 +1,27 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // Finding describes a problem in parts. Code that groups, orders or mutes problems uses only the fields that are not
 // sentences, so a message can be reworded without a change of behaviour. The texts of the JSON are assembled by
-// Finding.Problem, and those of the cards in cardtext.go.
+// Text and Next, and those of the cards in cardtext.go.
 //
 // Sentences have no full stop at their end, and the first one of each field begins in lower case, except in Effect and Evidence.
 type Finding struct {
-	Kind    string // one word for the cause, such as "bmc". Problems with the same kind and subject share a card
+	Kind    *Kind
 	Subject Subject
+	// Part distinguishes the cards of a kind that are all about the cluster, such as those of two notification targets.
+	Part string
+	Rank Rank // 0: that of its kind
 
 	Title    Title
 	Cause    string   // why, or empty. It follows the title after a colon
@@ -53,16 +59,25 @@ type Expected struct {
 	Cluster bool     // all nodes and services
 }
 
-// Problem returns the finding in the form that the JSON of a status uses. Problems.Add sets its severity.
-func (f Finding) Problem() Problem {
-	return Problem{
-		About:   f.Subject.String(),
-		Text:    f.text(f.Title.clause()),
-		Next:    Sentences(f.Steps...),
-		Kind:    f.Kind,
-		Mutable: f.Mutable,
-		finding: &f,
+// Text returns the finding without the name of its subject, and without its steps.
+func (f Finding) Text() string { return f.text(f.Title.clause()) }
+
+// Next returns the steps as one text.
+func (f Finding) Next() string { return Sentences(f.Steps...) }
+
+// CardID returns the ID of the finding's own card. Another card shows the finding if that explains it.
+func (f Finding) CardID() string { return CardID(f.Kind, cmp.Or(f.Subject.Name, f.Part)) }
+
+// Advice returns Text followed by the steps.
+func (f Finding) Advice() string { return Sentences(f.Text(), terminal.Capitalize(f.Next())) }
+
+// Check returns the finding as a failed check of `keepone doctor`.
+func (f Finding) Check(what string) api.Check {
+	check := api.Check{What: what, Text: f.Advice()}
+	if f.Subject.Kind == SubjectNode || f.Subject.Kind == SubjectHost {
+		check.Node = core.NodeName(f.Subject.Name)
 	}
+	return check
 }
 
 // text returns the title followed by the cause, the effect and the evidence.
@@ -73,22 +88,8 @@ func (f Finding) text(title string) string {
 	return Sentences(title, f.Effect, f.Evidence)
 }
 
-// Finding returns the parts of a problem. A problem that was not made from a finding has its whole text as the title.
-func (p Problem) Finding() Finding {
-	if p.finding != nil {
-		return *p.finding
-	}
-	kind, name, _ := strings.Cut(p.About, " ")
-	f := Finding{Kind: p.Kind, Subject: Subject{SubjectKind(kind), name}, Title: Fact("%s", p.Text), Mutable: p.Mutable}
-	if p.Next != "" {
-		f.Steps = []string{p.Next}
-	}
-	return f
-}
-
 // StableText returns Text without the duration or the reading in its title, so that it stays the same while the problem lasts.
-func (p Problem) StableText() string {
-	f := p.Finding()
+func (f Finding) StableText() string {
 	title := f.Title
 	title.changing = ""
 	return f.text(title.clause())

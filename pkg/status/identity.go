@@ -84,13 +84,13 @@ func equalGUIDs(a, b string) bool {
 
 // uncheckedIdentityProblem returns the problem of a BMC that may belong to another machine. shared lists the nodes
 // with the same GUID.
-func uncheckedIdentityProblem(machine Subject, guid string, shared []string) Problem {
+func uncheckedIdentityProblem(machine Subject, guid string, shared []string) Finding {
 	return Finding{
-		Kind: "identity", Subject: machine,
+		Kind: kindIdentity, Subject: machine,
 		Title:  Its("BMC may belong to another machine, because its identity is not checked"),
 		Effect: "A fence would then power off that machine",
 		Steps:  []string{identityAdvice(string(machine.Kind), guid, shared)},
-	}.Problem()
+	}
 }
 
 // identityAdvice returns how to verify a BMC. table is the machine's table in the cluster document. The document
@@ -117,7 +117,7 @@ func (b builder) tellsIdentity(name core.NodeName) bool {
 
 // deviceProblems returns problems for the fence devices of a node or host that fail while another one works, and
 // for those that can't prove which machine they power off.
-func (b builder) deviceProblems(machine Subject) []Problem {
+func (b builder) deviceProblems(machine Subject) []Finding {
 	table, name := string(machine.Kind), core.NodeName(machine.Name)
 	spec := b.state.Spec.Machine(name)
 	if spec == nil || spec.BMC == nil {
@@ -127,13 +127,13 @@ func (b builder) deviceProblems(machine Subject) []Problem {
 	for i, d := range spec.BMC.Devices {
 		if !d.Tested && i != spec.BMC.IdentifiedDevice() {
 			return append(list, Finding{
-				Kind: "identity", Subject: machine,
+				Kind: kindIdentity, Subject: machine,
 				Title:  Its("%s can't prove which machine it powers off", d.Agent),
 				Effect: "A fence may power off another machine",
 				Steps: []string{
 					fmt.Sprintf("check once that it switches %s, and all of its power supplies. Then add `tested = true` to its [%s.fence]", name, table),
 				},
-			}.Problem())
+			})
 		}
 	}
 	return list
@@ -141,13 +141,13 @@ func (b builder) deviceProblems(machine Subject) []Problem {
 
 // DeviceFindings returns what the checks of the nodes have found about fence devices that can be used: a device that
 // fails while another one works, and reasons why a power-off or its proof may fail. table is "node" or "host".
-func DeviceFindings(state *core.State, view core.View, table string, name core.NodeName) []Problem {
+func DeviceFindings(state *core.State, view core.View, table string, name core.NodeName) []Finding {
 	return deviceFindings(state, view, Subject{SubjectKind(table), string(name)}, "")
 }
 
 // deviceFindings is DeviceFindings with the step that repairs a failing device, if that is known.
-func deviceFindings(state *core.State, view core.View, machine Subject, repair string) []Problem {
-	var degraded, warned []Problem
+func deviceFindings(state *core.State, view core.View, machine Subject, repair string) []Finding {
+	var degraded, warned []Finding
 	name := core.NodeName(machine.Name)
 	for _, by := range state.NodeNames() {
 		r := view.Nodes[by].Report
@@ -161,7 +161,7 @@ func deviceFindings(state *core.State, view core.View, machine Subject, repair s
 				Title: Its("fence devices do not all work"),
 				Cause: fmt.Sprintf("%s says: %s", by, found.Degraded),
 				Steps: []string{cmp.Or(repair, "repair that device") + ". Until then keepone uses the others"},
-			}.Problem())
+			})
 		}
 		if found.Warning.Text != "" && warned == nil {
 			warned = append(warned, Finding{
@@ -170,7 +170,7 @@ func deviceFindings(state *core.State, view core.View, machine Subject, repair s
 				Cause:   found.Warning.Text,
 				Steps:   []string{found.Warning.Next},
 				Variant: found.Warning.Text,
-			}.Problem())
+			})
 		}
 	}
 	return append(degraded, warned...)

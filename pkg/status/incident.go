@@ -141,7 +141,7 @@ func (b builder) wordLoss(c *Card, s Status) {
 			c.Text = strings.TrimSpace("keepone can't use its BMC either, and so can't power it off. " + c.Text)
 		}
 	}
-	if slices.ContainsFunc(c.Details, func(p Problem) bool { return p.Finding().NeedsConfirmation }) {
+	if slices.ContainsFunc(c.Details, func(p Problem) bool { return p.NeedsConfirmation }) {
 		c.Text = strings.TrimSpace(b.vmsText(*c) + " keepone can't prove that " + c.name + " is off. " + c.Text)
 		c.Steps = b.confirmSteps(name)
 	}
@@ -156,7 +156,7 @@ func lossVariant(loss history.Loss) string {
 // vmsText returns what features report about the virtual machines of a lost node, or "".
 func (b builder) vmsText(c Card) string {
 	for _, p := range c.Details {
-		if f := p.Finding(); f.Subject.Kind == SubjectHost {
+		if f := p.Finding; f.Subject.Kind == SubjectHost {
 			return b.sentence(f.Title.clause())
 		}
 	}

@@ -19,7 +19,7 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 	var list []Finding
 	for _, service := range v.Stuck {
 		list = append(list, Finding{
-			Kind: "leftovers", Subject: AboutNode(name),
+			Kind: kindLeftovers, Subject: AboutNode(name),
 			Title: Fact("%s can't be stopped on this node", service),
 			Cause: "a process or a network link can't be removed. The log of keepone-guard names it",
 			Wait:  true,
@@ -38,7 +38,7 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 			continue // the pending stop is reported elsewhere
 		}
 		list = append(list, Finding{
-			Kind: "leftovers", Subject: AboutNode(name),
+			Kind: kindLeftovers, Subject: AboutNode(name),
 			Title:  Fact("a part of %s is left on this node", service),
 			Cause:  v.Report.Leftovers[service],
 			Effect: fmt.Sprintf("Until it is gone, the node can't run %s", service),
@@ -51,7 +51,7 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 	}
 	if why := b.notEligibleReason(name); why != "" {
 		list = append(list, Finding{
-			Kind: "booted", Subject: AboutNode(name),
+			Kind: kindBooted, Subject: AboutNode(name),
 			Title: It("has booted, but is not a candidate yet"),
 			Cause: fmt.Sprintf("%s (version %s, its clock is off by %s)", why, v.Report.Version, b.facts.Clocks[name].Abs().Round(10*time.Millisecond)),
 			Wait:  true,

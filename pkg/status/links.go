@@ -11,7 +11,7 @@ import (
 func LinkMismatches(uses, wants []netip.Addr) []string {
 	var list []string
 	for _, f := range linkMismatches(Subject{}, uses, wants) {
-		list = append(list, f.Problem().Text)
+		list = append(list, f.Text())
 	}
 	return list
 }

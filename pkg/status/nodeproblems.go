@@ -12,34 +12,34 @@ import (
 // nodeProblems adds everything that is wrong with a node.
 func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 	name, state := core.NodeName(node.Name), core.NodeState(node.State)
-	at := RankNodeLost
-	if state == core.NodeOnline || state == core.NodeNew {
-		at = RankMinor
-	}
 	switch state {
 	case core.NodeNew:
-		list.Report(at, Finding{
-			Kind: "new", Subject: AboutNode(name),
+		list.Add(Finding{
+			Kind: kindNew, Subject: AboutNode(name),
 			Title: It("has joined, but no heartbeat has arrived from it yet"),
 			Steps: []string{"start keepone on it: " + StartUnits},
 		})
 	case core.NodeSuspect, core.NodeDown:
-		list.Report(at, b.silentNode(node))
+		list.Add(b.silentNode(node))
 	case core.NodeFenced:
-		list.Report(at, b.fencedNode(node))
+		list.Add(b.fencedNode(node))
 	case core.NodeOnline:
-		list.Report(at, b.onlineProblems(node, s)...)
-		list.Report(at, b.leftoverProblems(name)...)
-		list.Report(RankAtRisk, b.fencingProblems(node)...)
-		list.Add(at, b.identityProblems(node)...)
-		list.Report(at, b.uplinkProblems(node, s)...)
-		list.Report(at, b.certificateProblems(node)...)
+		list.Add(b.onlineProblems(node, s)...)
+		list.Add(b.leftoverProblems(name)...)
+		list.Add(b.fencingProblems(node)...)
+		list.Add(b.identityProblems(node)...)
+		list.Add(b.uplinkProblems(node, s)...)
+		list.Add(b.certificateProblems(node)...)
+	}
+	at := RankNodeLost
+	if state == core.NodeOnline || state == core.NodeNew {
+		at = RankMinor
 	}
 	if b.state.NeedsHuman(name) != "" {
-		list.Report(at, b.noBMCProblem(node))
+		list.AddAs(at, b.noBMCProblem(node))
 	}
 	if node.BMC != "ready" && node.BMC != "none" && node.BMC != NotTried {
-		list.Report(at, bmcProblem(AboutNode(name), node.BMC, b.bmcRepair(name), "a failover from "+node.Name+" may take longer or need you"))
+		list.AddAs(at, bmcProblem(AboutNode(name), node.BMC, b.bmcRepair(name), "a failover from "+node.Name+" may take longer or need you"))
 	}
 }
 
@@ -145,7 +145,7 @@ func (b builder) fencingProblems(node Node) []Finding {
 }
 
 // identityProblems returns problems for a BMC that may belong to another node, or that only some nodes can use.
-func (b builder) identityProblems(node Node) []Problem {
+func (b builder) identityProblems(node Node) []Finding {
 	if node.BMC != "ready" {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (b builder) identityProblems(node Node) []Problem {
 	}
 	for _, by := range b.state.NodeNames() {
 		if r := b.facts.View.Nodes[by].Report; r != nil && by != name && r.BMCs[name] != "" {
-			list = append(list, b.partialBMCProblem(name, by, r.BMCs[name]).Problem())
+			list = append(list, b.partialBMCProblem(name, by, r.BMCs[name]))
 		}
 	}
 	return list

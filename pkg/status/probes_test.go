@@ -1,7 +1,6 @@
 package status
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,13 +43,13 @@ func TestProbeProblems(t *testing.T) {
 			b := builder{state: snapshot.State, facts: snapshot.Facts, clock: NewWallClock(snapshot.State.History)}
 			var found Problems
 			b.probeProblems(b.service(snapshot.State.Services["front"]), &found)
-			list := slices.Concat(found[:]...)
+			list := found.All()
 			switch {
 			case row.text == "" && len(list) == 0:
 			case row.text == "" || len(list) != 1 || !strings.Contains(list[0].Text, row.text) || !strings.Contains(list[0].Next, row.next):
 				t.Errorf("%+v, want %q, %q", list, row.text, row.next)
 			}
-			if worst := len(found[RankServiceDown]) > 0; worst != (row.text == dead && !row.probe.WarnOnly) {
+			if worst := len(list) > 0 && list[0].Rank == RankServiceDown; worst != (row.text == dead && !row.probe.WarnOnly) {
 				t.Errorf("ranked with what is down: %t", worst)
 			}
 		})

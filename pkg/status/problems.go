@@ -12,8 +12,8 @@ import (
 // StartUnits is the command that starts keepone on a node.
 const StartUnits = "`systemctl enable --now keepone-guard keeponed keepone-shutdown`"
 
-// problems returns everything that is wrong, the worst first.
-func (b builder) problems(s Status) []Problem {
+// problems returns everything that is wrong.
+func (b builder) problems(s Status) *Problems {
 	var list Problems
 	b.clusterProblems(s, &list)
 	for _, svc := range s.Services {
@@ -25,35 +25,32 @@ func (b builder) problems(s Status) []Problem {
 		if f, isHeldDown := b.heldDownByManager(svc, findings); isHeldDown {
 			at, findings = RankServiceDown, []Finding{f}
 		}
-		list.Report(at, findings...)
-		list.Report(RankMinor, svc.cacheProblems()...)
+		list.AddAs(at, findings...)
+		list.Add(svc.cacheProblems()...)
 		b.probeProblems(svc, &list)
 		b.networkProblems(svc, s.Nodes, &list)
 	}
 	for _, f := range b.state.Fences {
 		if f.Open() {
-			list.Report(b.fenceRank(f, s), b.fenceProblem(f))
+			list.AddAs(b.fenceRank(f, s), b.fenceProblem(f))
 		}
 	}
 	for _, f := range s.Features {
 		if f.Problems != nil {
 			f.Problems(b.snapshot(), s, &list)
 		}
-		for _, alert := range f.Alerts {
-			alert.Check(b.snapshot(), s, &list)
-		}
 	}
 	for _, node := range s.Nodes {
 		b.nodeProblems(node, s, &list)
 	}
 	for _, host := range s.Hosts {
-		list.Report(RankAtRisk, host.problems()...)
-		list.Add(RankMinor, b.deviceProblems(AboutHost(host.Name))...)
+		list.AddAs(RankAtRisk, host.problems()...)
+		list.Add(b.deviceProblems(AboutHost(host.Name))...)
 	}
-	list.Report(RankMinor, b.caProblems()...)
+	list.Add(b.caProblems()...)
 	if b.state.IsTooOld() && b.facts.Quorum {
-		list.Report(RankAtRisk, Finding{
-			Kind: "upgrade", Subject: AboutCluster(),
+		list.AddAs(RankAtRisk, Finding{
+			Kind: KindUpgrade, Subject: AboutCluster(),
 			Title: Fact("this version does nothing in this cluster, because the cluster was not finalized with version %s", core.OldestVersion),
 			Steps: []string{
 				"install this version on every node in maintenance mode, then run `keepone upgrade finalize`",
@@ -61,36 +58,36 @@ func (b builder) problems(s Status) []Problem {
 			},
 		})
 	} else if core.FinalizeDue(b.state, b.facts.View) {
-		list.Report(RankNotice, Finding{
-			Kind: "upgrade", Subject: AboutCluster(),
+		list.Add(Finding{
+			Kind: KindUpgrade, Subject: AboutCluster(),
 			Title: Fact("every node runs the new version, but its new features are not enabled yet"),
 			Steps: []string{"if no node has to go back to the older version: `keepone upgrade finalize`"},
 		})
 	}
-	list.addUnexplainedGaps(s.Tolerance)
-	return slices.Concat(list[:]...)
+	list.addUnexplainedGaps(s)
+	return &list
 }
 
 // clusterProblems adds the problems that limit the failover of all services.
 func (b builder) clusterProblems(s Status, list *Problems) {
 	if !s.Quorum {
-		list.Report(RankNoQuorum, b.quorumProblem(s))
+		list.Add(b.quorumProblem(s))
 	}
 	if off := b.state.RecentlyPoweredOff(b.facts.Now); len(off) >= b.state.Spec.PowerOffLimit() {
 		at := RankAtRisk
 		if slices.ContainsFunc(s.Services, Service.isDown) {
 			at = RankServiceDown
 		}
-		list.Report(at, Finding{
+		list.AddAs(at, Finding{
 			Kind: kindPowerOffs, Subject: AboutCluster(),
 			Title: Fact("power-off limit reached (%s in the last hour)", strings.Join(off, ", ")),
 			Cause: "automatic power-off is suspended",
 			Steps: []string{"find out what these nodes have in common: network, storage or power. `keepone fence NODE` still works"},
 		})
 	}
-	list.Report(RankAtRisk, b.unjoinedProblems(s)...)
+	list.Add(b.unjoinedProblems(s)...)
 	if len(b.state.Spec.Nodes) == 2 {
-		list.Report(RankAtRisk, Finding{
+		list.Add(Finding{
 			Kind: kindTwoNodes, Subject: AboutCluster(),
 			Title: Fact("a cluster of two nodes can't lose one safely"),
 			Cause: "the other one can't know whether the node or the cable has failed",
@@ -263,7 +260,7 @@ func (s Service) cacheProblems() []Finding {
 		return nil
 	}
 	return []Finding{{
-		Kind: "cache", Subject: AboutService(s.Name),
+		Kind: kindCache, Subject: AboutService(s.Name),
 		Title:  Its("volume is used without its cache"),
 		Cause:  s.Cache.Reason,
 		Effect: "Reads are slower",
@@ -330,7 +327,7 @@ func (b builder) probeProblems(svc Service, list *Problems) {
 		return
 	}
 	for _, p := range b.facts.Failing[core.NodeName(svc.Holder)][core.ServiceName(svc.Name)] {
-		f := Finding{Kind: "probe", Subject: AboutService(svc.Name), Cause: p.Reason}
+		f := Finding{Kind: kindProbe, Subject: AboutService(svc.Name), Cause: p.Reason}
 		f.Title = Its("probe %s has failed", p.Probe).For(p.For.Seconds())
 		if p.Cause == core.ProbeLogin {
 			f.Title = Its("probe %s can't log in", p.Probe)
@@ -340,7 +337,7 @@ func (b builder) probeProblems(svc Service, list *Problems) {
 		if p.WarnOnly || p.Cause == core.ProbeLogin {
 			at = RankMinor
 		}
-		list.Report(at, f)
+		list.AddAs(at, f)
 	}
 }
 

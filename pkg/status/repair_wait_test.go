@@ -25,7 +25,7 @@ func TestStatusSaysWhatTheWaitIsFor(t *testing.T) {
 			t.Fatalf("%+v: got %+v", wait, found)
 		}
 		for _, words := range append(want, "connection refused") {
-			if text := found[0].Problem().Text; !strings.Contains(text, words) {
+			if text := found[0].Text(); !strings.Contains(text, words) {
 				t.Errorf("%q is missing in %q", words, text)
 			}
 		}

@@ -36,6 +36,8 @@ type Status struct {
 	Extra      api.Extra   `json:"-"`         // see Feature
 
 	Features []Feature `json:"-"` // that have contributed
+
+	unknownKinds []*Kind // see Problems.CannotTell
 }
 
 // Seen says which node collected the status, and when.
@@ -197,12 +199,9 @@ type Problem struct {
 	Card     string        `json:"card"`  // ID of the card that shows it
 	Muted    bool          `json:"muted"` // by "keepone mute", or because planned work causes it
 
-	Kind string `json:"-"` // one word for the cause, such as "bmc". Problems with the same kind and subject share a card
-	// Mutable allows an operator to mute the problem even if it is critical, because it can last indefinitely.
-	Mutable bool `json:"-"`
+	Finding `json:"-"` // from which the other fields are made
 
-	finding *Finding // see Problem.Finding
-	cause   string   // see builder.causeOf
+	cause string // see builder.causeOf
 	// isExpected means that planned work causes the problem. Severity stays as it is, because the checks of a roll depend on it.
 	isExpected bool
 }
@@ -248,7 +247,8 @@ func NewStatus(snapshot api.Snapshot, features []Feature) Status {
 		}
 	}
 	s.Tolerance = b.tolerance(s)
-	s.Problems = append(s.Problems, b.problems(s)...)
+	found := b.problems(s)
+	s.Problems, s.unknownKinds = found.All(), found.unknown
 	s.Cards = b.cards(s)
 	return s
 }

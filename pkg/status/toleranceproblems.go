@@ -5,39 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
-
-// KindTolerance is the kind of problem of a cluster whose services would not survive the loss of some machine.
-const KindTolerance = "tolerance"
-
-const (
-	kindUnjoined = "unjoined"
-	kindTwoNodes = "two-nodes"
-)
-
-// toleranceAlert waits longer than Ceph usually needs to recover from a reboot.
-var toleranceAlert = Alert{Kind: KindTolerance, Title: "The next failure would cause an outage", After: 10 * time.Minute, Check: checkTolerance}
-
-// checkTolerance reports no gap during planned work or while a machine is lost, because those have their own notifications.
-func checkTolerance(_ api.Snapshot, s Status, list *Problems) bool {
-	isAway := func(n Node) bool {
-		return n.Standby || n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
-	}
-	if s.Maintenance != nil || slices.ContainsFunc(s.Nodes, isAway) {
-		return false
-	}
-	for _, gap := range s.Tolerance.Gaps {
-		if len(gap.Machines) > 0 { // a feature reports its own
-			list.Report(RankAtRisk, s.Tolerance.finding(gap))
-		}
-	}
-	return s.Tolerance.Unknown == ""
-}
 
 func (t Tolerance) finding(gap Gap) Finding {
 	t.Gaps = []Gap{gap}
@@ -45,21 +16,30 @@ func (t Tolerance) finding(gap Gap) Finding {
 }
 
 // causesOfGaps lists the kinds of problem that explain a gap. Maintenance mode is in the header of the status instead.
-var causesOfGaps = map[whatif.ObstacleKind][]string{
-	whatif.NoQuorum:   {KindLost, kindDaemon, kindUnjoined, kindTwoNodes, kindCandidates, "new"},
+var causesOfGaps = map[whatif.ObstacleKind][]*Kind{
+	whatif.NoQuorum:   {KindLost, kindDaemon, KindUnjoined, kindTwoNodes, kindCandidates, kindNew},
 	whatif.NoCeph:     {KindLost},
 	whatif.NoFailover: {KindLost, kindCandidates, kindFencing, KindStorage, kindPowerOffs, kindDown},
 	whatif.ByManager:  {kindCandidates, kindDown},
 }
 
 // addUnexplainedGaps adds a problem for each gap whose cause is not listed yet.
-func (r *Problems) addUnexplainedGaps(t Tolerance) {
-	listed := slices.Concat(r[:]...)
+func (l *Problems) addUnexplainedGaps(s Status) {
+	t, listed := s.Tolerance, l.findings
+	isAway := func(n Node) bool {
+		return n.Standby || n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
+	}
+	switch {
+	case s.Maintenance != nil || slices.ContainsFunc(s.Nodes, isAway): // planned work and a lost machine have their own notifications
+		l.CannotTell(KindTolerance, kindCandidates)
+	case t.Unknown != "" && len(t.Gaps) == 0:
+		l.CannotTell(KindTolerance)
+	}
 	for _, gap := range t.Gaps {
 		causes, needsProblem := causesOfGaps[whatif.ObstacleKind(gap.Kind)]
-		isExplained := slices.ContainsFunc(listed, func(p Problem) bool { return slices.Contains(causes, p.Kind) })
+		isExplained := slices.ContainsFunc(listed, func(f Finding) bool { return slices.Contains(causes, f.Kind) })
 		if needsProblem && !isExplained {
-			r.Report(RankAtRisk, t.finding(gap))
+			l.Add(t.finding(gap))
 		}
 	}
 }
@@ -72,7 +52,7 @@ func (b builder) unjoinedProblems(s Status) []Finding {
 			continue
 		}
 		list = append(list, Finding{
-			Kind: kindUnjoined, Subject: AboutNode(node.Name),
+			Kind: KindUnjoined, Subject: AboutNode(node.Name),
 			Title:  It("has not joined, or was removed"),
 			Cause:  "it is in the cluster document, but has no vote and runs no service",
 			Effect: strings.TrimSuffix(s.Risk(), "."),

@@ -54,7 +54,7 @@ func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 	default:
 		return
 	}
-	list.Report(RankServiceDown, f)
+	list.AddAs(RankServiceDown, f)
 }
 
 // networkAdvice returns the steps for a lost network, which also say whether the service will move.

@@ -12,14 +12,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// backupAlert is raised by the node on which a scheduled backup fails. The status shows it once the backup is late.
-var backupAlert = status.Alert{Kind: status.KindBackup, Title: "Backup failed", Check: checkBackups}
-
-func checkBackups(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
+func addBackupProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, svc := range s.Services {
-		list.Report(status.RankMinor, backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
+		list.Add(backupProblems(&snapshot.State, svc.Name, BackupOf.Of(svc.Extra))...)
 	}
-	return true
 }
 
 // doctorBackups returns the lines of `keepone doctor` about backups. They fail if the status has a problem.
@@ -37,7 +33,7 @@ func (s *Server) doctorBackups(ctx context.Context) []api.Check {
 		}
 		switch {
 		case len(findings) > 0:
-			check.Text = checkText(findings[0])
+			check.Text = findings[0].Advice()
 			if !hasRun(snapshot.State.Services[spec.Name]) {
 				check.Needs = api.NeedsImage
 			}
@@ -50,14 +46,9 @@ func (s *Server) doctorBackups(ctx context.Context) []api.Check {
 		checks = append(checks, check)
 	}
 	for _, f := range unsavedKeys(&snapshot.State) {
-		checks = append(checks, api.Check{What: "key of backups", Text: checkText(f)})
+		checks = append(checks, f.Check("key of backups"))
 	}
 	return checks
-}
-
-func checkText(f status.Finding) string {
-	problem := f.Problem()
-	return terminal.WithFullStop(problem.Text) + " " + problem.Next
 }
 
 // backupNotices returns what is worth knowing about a service's backups, although the newest one can be restored.
@@ -70,7 +61,7 @@ func backupNotices(state *core.State, service string) []status.Finding {
 	canEncrypt := state.Level >= core.LevelSafeDefaults
 	if newest.Value.Plain && canEncrypt {
 		findings = append(findings, status.Finding{
-			Kind: status.KindBackup, Subject: status.AboutService(service), Variant: "plain",
+			Kind: kindBackup, Subject: status.AboutService(service), Variant: "plain",
 			Title:  status.Its("backups in %s are not encrypted", newest.Value.To),
 			Effect: "Whoever has access to them can read the secrets of the front-end, and can replace them",
 			Steps:  []string{"run `keepone volume backup encrypt --to " + newest.Value.To + "`"},
@@ -101,7 +92,7 @@ func backupProblems(state *core.State, service string, newest *NewestBackup) []s
 // lateBackup describes a schedule whose backups are missing.
 func lateBackup(service string, b *NewestBackup) status.Finding {
 	f := status.Finding{
-		Kind: status.KindBackup, Subject: status.AboutService(service), Variant: "late",
+		Kind: kindBackup, Subject: status.AboutService(service), Variant: "late",
 		Title: status.It("has no backup"),
 		Steps: []string{"fix the cause, then `keepone volume backup " + service + "`. Without that the schedule tries again within 15 minutes"},
 	}
@@ -121,7 +112,7 @@ func lateBackup(service string, b *NewestBackup) status.Finding {
 // missingBackup describes a service that has never been backed up.
 func missingBackup(spec core.ServiceSpec) status.Finding {
 	f := status.Finding{
-		Kind: status.KindBackup, Subject: status.AboutService(spec.Name), Variant: "missing",
+		Kind: kindBackup, Subject: status.AboutService(spec.Name), Variant: "missing",
 		Title:  status.It("has no backup"),
 		Effect: "If its volume is lost, the service can't be restored",
 	}
@@ -142,11 +133,11 @@ func missingBackup(spec core.ServiceSpec) status.Finding {
 // backupFacts returns the facts of the event about the first failed backup, or about the first good one after it.
 func backupFacts(hasFailed bool) *core.EventFacts {
 	if hasFailed {
-		facts := backupAlert.Raised(core.SeverityWarning, "keepone tries again every 15 minutes", "`keepone status` shows the age of the newest backup")
+		facts := kindBackup.Raised(core.SeverityWarning, "keepone tries again every 15 minutes", "`keepone status` shows the age of the newest backup")
 		facts.What = core.What(history.BackupFailed)
 		return facts
 	}
-	facts := backupAlert.Over(core.SeverityWarning)
+	facts := kindBackup.Over(core.SeverityWarning)
 	facts.What = core.What(history.BackupWorks)
 	return facts
 }

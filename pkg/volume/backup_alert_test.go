@@ -39,7 +39,7 @@ func TestServiceWithoutBackup(t *testing.T) {
 				snapshot.State.Tables = map[core.TableName]map[string]core.Row{backupTable.Name: {"front": row}}
 			}
 			st := status.NewStatus(snapshot, []status.Feature{Status})
-			i := slices.IndexFunc(st.Problems, func(p status.Problem) bool { return p.Kind == status.KindBackup })
+			i := slices.IndexFunc(st.Problems, func(p status.Problem) bool { return p.Kind == kindBackup })
 			if (i >= 0) != (c.advice != "") || (i >= 0 && !strings.Contains(st.Problems[i].Next, c.advice)) {
 				t.Errorf("got the problems %+v", st.Problems)
 			}

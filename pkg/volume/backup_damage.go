@@ -3,7 +3,6 @@ package volume
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
@@ -24,17 +23,12 @@ type backupDamage struct {
 	IsNew bool `json:",omitempty"` // more backups are unusable than at the check before
 }
 
-const kindDamage = "backup-damage"
-
-var damageAlert = status.Alert{Kind: kindDamage, Title: "Backups damaged", After: time.Minute, Check: checkDamage}
-
-func checkDamage(snapshot api.Snapshot, s status.Status, list *status.Problems) bool {
+func addDamageProblems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, svc := range s.Services {
 		if d, has := damageOf(&snapshot.State, core.ServiceName(svc.Name)); has && d.isUrgent() {
-			list.Report(status.RankMinor, d.finding(svc.Name))
+			list.Add(d.finding(svc.Name))
 		}
 	}
-	return true
 }
 
 // damageOf returns the damage at a destination that the service still uses.

@@ -162,7 +162,7 @@ func unsavedKeys(state *core.State) []status.Finding {
 	for _, row := range slices.Sorted(maps.Keys(rows)) {
 		to := rows[row].Value.To
 		findings = append(findings, status.Finding{
-			Kind: status.KindBackup, Subject: status.AboutCluster(),
+			Kind: kindBackup, Subject: status.AboutCluster(),
 			Title:  status.Complete("only the cluster has the key of the backups in %s", to),
 			Effect: "If the cluster is lost, they can't be restored",
 			Steps:  []string{fmt.Sprintf("run `keepone volume backup key --to %s --key-file FILE`, and keep that file outside the cluster", to)},

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -78,9 +77,8 @@ func (k *keyTest) problems() string {
 	st := status.Status{Services: []status.Service{{Name: "one"}}}
 	var list status.Problems
 	problems(snapshot, st, &list)
-	checkDamage(snapshot, st, &list)
 	var texts []string
-	for _, p := range slices.Concat(list[:]...) {
+	for _, p := range list.All() {
 		texts = append(texts, fmt.Sprint(p.Severity, ": ", p.Text))
 	}
 	return strings.Join(texts, "\n")

@@ -111,8 +111,6 @@ func shareStates(shares []core.ShareSpec, results []share.Result, container shar
 	return states
 }
 
-const kindShare = "share"
-
 // shareProblems returns findings for a container that lacks a share, and for nodes that can't use an optional one.
 // A node that can't use another share is no candidate, which is reported already.
 func shareProblems(snapshot api.Snapshot, svc status.Service) []status.Finding {

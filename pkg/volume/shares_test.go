@@ -38,7 +38,7 @@ func TestShareProblems(t *testing.T) {
 		}
 		got := ""
 		for _, f := range shareProblems(snapshot, status.Service{Name: "one", Holder: "n1", State: status.StateRunning}) {
-			got += f.Problem().Text
+			got += f.Text()
 		}
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)

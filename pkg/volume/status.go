@@ -31,7 +31,6 @@ const (
 // Status is this feature's part of a status.
 var Status = status.Feature{
 	ServiceFields: []status.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
-	Alerts: []status.Alert{backupAlert, damageAlert},
 	Metrics: []status.Metric{
 		{Name: "backup_age_seconds", Help: "Age of the newest backup that was read back. Missing if there is none.", Labels: []string{"service"}, Collect: collectAge},
 		{
@@ -63,12 +62,14 @@ func describe(snapshot api.Snapshot, s *status.Status) {
 
 func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, svc := range s.Services {
-		list.Report(status.RankMinor, spaceProblems(svc)...)
-		list.Report(status.RankAtRisk, snapshotProblems(snapshot, svc)...)
-		list.Report(status.RankAtRisk, shareProblems(snapshot, svc)...)
-		list.Report(status.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
+		list.Add(spaceProblems(svc)...)
+		list.Add(snapshotProblems(snapshot, svc)...)
+		list.Add(shareProblems(snapshot, svc)...)
+		list.AddAs(status.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
 	}
-	list.Report(status.RankMinor, unsavedKeys(&snapshot.State)...)
+	list.Add(unsavedKeys(&snapshot.State)...)
+	addBackupProblems(snapshot, s, list)
+	addDamageProblems(snapshot, s, list)
 }
 
 func printService(p *terminal.Printer, svc status.Service) {
@@ -142,14 +143,14 @@ func spaceProblems(s status.Service) []status.Finding {
 	var list []status.Finding
 	if v.isLarger() {
 		list = append(list, status.Finding{
-			Kind: "grow", Subject: status.AboutService(s.Name),
+			Kind: kindGrow, Subject: status.AboutService(s.Name),
 			Title: status.Its("file system is only %s, but its volume is %s", terminal.Size(v.FileSystem), terminal.Size(v.Size)),
 			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, phrase.SizeSetting(v.Size))},
 		})
 	}
 	if v.ThinPool >= lun.PoolWarning {
 		list = append(list, status.Finding{
-			Kind: "thin-pool", Subject: status.AboutService(s.Name),
+			Kind: kindThinPool, Subject: status.AboutService(s.Name),
 			Title:  status.Fact("the thin pool on its LUN is %.0f%% full, and gets no snapshots", math.Floor(100*v.ThinPool)),
 			Effect: "When it is full, the service fails",
 			Steps: []string{
@@ -159,7 +160,7 @@ func spaceProblems(s status.Service) []status.Finding {
 	}
 	if v.Usage() >= UsageWarning {
 		f := status.Finding{
-			Kind: "space", Subject: status.AboutService(s.Name),
+			Kind: kindSpace, Subject: status.AboutService(s.Name),
 			Title:  status.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
 			Cause:  terminal.Size(v.Free) + " are free",
 			Effect: "When it is full, the service fails",
@@ -185,7 +186,7 @@ func snapshotProblems(snapshot api.Snapshot, s status.Service) []status.Finding 
 		return nil
 	}
 	return []status.Finding{{
-		Kind: "snapshots", Subject: status.AboutService(s.Name),
+		Kind: kindSnapshots, Subject: status.AboutService(s.Name),
 		Title: status.Its("volume has too many snapshots"),
 		Cause: ceph.SnapshotWarning(spec.Volume.Name(), most),
 		Steps: []string{fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name())},

@@ -77,7 +77,7 @@ func (w *World) hasAdvice(machine core.NodeName, words string) bool {
 		return false
 	}
 	advises := func(p status.Problem) bool {
-		isAbout := machine == "" || p.Finding().Subject.Name == string(machine)
+		isAbout := machine == "" || p.Subject.Name == string(machine)
 		return isAbout && strings.Contains(p.Next, words)
 	}
 	return slices.ContainsFunc(w.status().Cards, func(c status.Card) bool {

@@ -342,7 +342,7 @@ func (c *cloud) namedInStatus() func(*simVM) bool {
 	hasRepairs := false
 	for _, p := range status.Problems {
 		words = append(words, strings.FieldsFunc(p.Text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })...)
-		hasRepairs = hasRepairs || p.Kind == "repair"
+		hasRepairs = hasRepairs || p.Kind == opennebula.KindRepair
 	}
 	waits := c.stoppedByKeepone().Waits
 	for _, h := range opennebula.LostHosts.Of(status.Extra) {

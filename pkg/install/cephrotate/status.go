@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -20,8 +19,8 @@ func (n *node) addOwn(own *api.Own) {
 
 // Status is the rotation's part of a status.
 var Status = status.Feature{Problems: func(snapshot api.Snapshot, _ status.Status, problems *status.Problems) {
-	problems.Report(status.RankAtRisk, failedSwitches(snapshot)...)
-	problems.Report(status.RankNotice, unfinished(snapshot)...)
+	problems.Add(failedSwitches(snapshot)...)
+	problems.Add(unfinished(snapshot)...)
 }}
 
 // doctorChecks returns the same findings as lines of `keepone doctor`.
@@ -29,12 +28,12 @@ func doctorChecks(snapshot api.Snapshot) []api.Check {
 	const what = "Ceph key"
 	var checks []api.Check
 	for _, finding := range failedSwitches(snapshot) {
-		problem := finding.Problem()
-		checks = append(checks, api.Check{Node: core.NodeName(finding.Subject.Name), What: what, Text: problem.Text + ": " + problem.Next})
+		checks = append(checks, finding.Check(what))
 	}
 	for _, finding := range unfinished(snapshot) {
-		problem := finding.Problem()
-		checks = append(checks, api.Check{What: what, OK: true, Note: true, Text: problem.Text + ": " + problem.Next})
+		note := finding.Check(what)
+		note.OK, note.Note = true, true
+		checks = append(checks, note)
 	}
 	return checks
 }
@@ -48,7 +47,7 @@ func failedSwitches(snapshot api.Snapshot) []status.Finding {
 			continue
 		}
 		findings = append(findings, status.Finding{
-			Kind: "ceph-user", Subject: status.AboutNode(name),
+			Kind: kindUser, Subject: status.AboutNode(name),
 			Title: status.It("can't switch to Ceph's user client.%s", r.Current), Cause: found.Problem,
 			Effect: "The node can't take over a service with the old key once the old user is deleted",
 			Steps:  []string{"correct the cause, and the node switches by itself"},
@@ -61,7 +60,7 @@ func failedSwitches(snapshot api.Snapshot) []status.Finding {
 func unfinished(snapshot api.Snapshot) []status.Finding {
 	r := load(&snapshot.State)
 	finding := status.Finding{
-		Kind: "ceph-key-rotation", Subject: status.AboutCluster(), Title: status.Complete("the rotation of the Ceph key is unfinished"),
+		Kind: kindRotation, Subject: status.AboutCluster(), Title: status.Complete("the rotation of the Ceph key is unfinished"),
 	}
 	switch r.Phase {
 	case phaseNone:
@@ -95,3 +94,15 @@ func finishAdvice(snapshot api.Snapshot, r Rotation) string {
 	}
 	return advice + fmt.Sprintf("run `keepone ceph rotate-key` to delete client.%s", r.From)
 }
+
+// The kinds of this feature's problems.
+var (
+	kindUser = status.Declare(status.Kind{
+		ID: "ceph-user", Title: "A node can't switch to the new Ceph key", Rank: status.RankAtRisk,
+		HasCheck: true,
+	})
+	kindRotation = status.Declare(status.Kind{
+		ID: "ceph-key-rotation", Title: "A rotation of the Ceph key is unfinished", Rank: status.RankNotice,
+		HasCheck: true,
+	})
+)

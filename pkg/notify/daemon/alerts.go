@@ -17,7 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// This file adds an event to the history when the finding of a status.Alert has lasted, and when it is over.
+// This file adds an event to the history when a problem has lasted, and when it is over. That concerns each status.Kind
+// that is notified status.WhenLasting.
 
 const (
 	interval = 15 * time.Second
@@ -97,19 +98,16 @@ func (r *AlertRecorder) due(snapshot api.Snapshot) ([]core.SetRow, error) {
 		return nil, nil
 	}
 	var commands []core.SetRow
-	status := status.NewStatus(snapshot, r.Features)
-	for _, alert := range status.Alerts() {
-		for _, c := range changesOf(alert, snapshot, status) {
-			r.since[c.changeKey] = cmp.Or(before[c.changeKey], now)
-			if now.Sub(r.since[c.changeKey]) < c.after {
-				continue
-			}
-			command, err := c.command(state)
-			if err != nil {
-				return commands, err
-			}
-			commands = append(commands, command)
+	for _, c := range changesOf(state, status.NewStatus(snapshot, r.Features)) {
+		r.since[c.changeKey] = cmp.Or(before[c.changeKey], now)
+		if now.Sub(r.since[c.changeKey]) < c.after {
+			continue
 		}
+		command, err := c.command(state)
+		if err != nil {
+			return commands, err
+		}
+		commands = append(commands, command)
 	}
 	for card, row := range raised.All(state) {
 		_, isReturning := r.since[changeKey{card: card}]
@@ -120,44 +118,45 @@ func (r *AlertRecorder) due(snapshot api.Snapshot) ([]core.SetRow, error) {
 	return commands, nil
 }
 
-// changesOf returns the findings of an alert that are new or more severe, and those that are over.
-func changesOf(alert status.Alert, snapshot api.Snapshot, st status.Status) []change {
-	if alert.After == 0 {
-		return nil
-	}
-	var found status.Problems
-	isComplete := alert.Check(snapshot, st, &found)
-	rows := raised.All(&snapshot.State)
+// changesOf returns the problems that are new or more severe, and those that are over. A problem that another one
+// explains is not notified, because that one is.
+func changesOf(state *core.State, st status.Status) []change {
+	rows := raised.All(state)
 	isPresent := map[string]bool{}
 	var changes []change
-	for _, p := range slices.Concat(found[:]...) { // the most severe first
-		card := status.CardID(alert.Kind, p.Finding().Subject.Name)
+	for _, p := range st.Problems { // the most severe first
+		if p.Kind.Notified != status.WhenLasting || p.Severity == core.SeverityInfo {
+			continue
+		}
+		card := p.CardID()
 		row := rows[card].Value
-		if !isPresent[card] && !row.Severity.AtLeast(p.Severity) {
-			changes = append(changes, beginning(alert, card, row, p))
+		isNews := !isPresent[card] && !row.Severity.AtLeast(p.Severity)
+		if isNews && !p.IsExplained() && !st.IsUnknown(p.Kind) {
+			changes = append(changes, beginning(row, p))
 		}
 		isPresent[card] = true
 	}
 	for _, card := range slices.Sorted(maps.Keys(rows)) {
 		row := rows[card].Value
-		isOpen := row.Kind == alert.Kind && row.Severity != ""
-		if isOpen && isComplete && !isPresent[card] {
-			changes = append(changes, end(alert, card, row))
+		kind := status.KindOf(card)
+		isOpen := kind.Notified == status.WhenLasting && row.Severity != ""
+		if isOpen && !isPresent[card] && st.CanTell(kind, cmp.Or(string(row.Service), string(row.Machine))) {
+			changes = append(changes, end(kind, card, row))
 		}
 	}
 	return changes
 }
 
-func beginning(alert status.Alert, card string, last stored, p status.Problem) change {
+func beginning(last stored, p status.Problem) change {
 	c := change{
-		changeKey: changeKey{card: card}, after: alert.After,
-		row:   stored{Kind: alert.Kind, Severity: p.Severity, Count: last.Count + 1},
-		event: core.Event{Kind: core.EventAlert, Reason: p.StableText(), Facts: alert.Raised(p.Severity, p.Finding().Steps...)},
+		changeKey: changeKey{card: p.CardID()}, after: p.Kind.After,
+		row:   stored{Kind: p.Kind.ID, Severity: p.Severity, Count: last.Count + 1},
+		event: core.Event{Kind: core.EventAlert, Reason: p.StableText(), Facts: p.Kind.Raised(p.Severity, p.Steps...)},
 	}
 	if last.Severity == "" {
 		c.after <<= min(last.Count, maxDoublings)
 	}
-	if subject := p.Finding().Subject; subject.Kind == status.SubjectService {
+	if subject := p.Subject; subject.Kind == status.SubjectService {
 		c.row.Service = core.ServiceName(subject.Name)
 	} else {
 		c.row.Machine = core.NodeName(subject.Name)
@@ -165,10 +164,10 @@ func beginning(alert status.Alert, card string, last stored, p status.Problem) c
 	return c
 }
 
-func end(alert status.Alert, card string, row stored) change {
-	e := core.Event{Kind: core.EventAlertOver, Reason: fmt.Sprintf("the problem %q is over", alert.Title), Facts: alert.Over(row.Severity)}
+func end(kind *status.Kind, card string, row stored) change {
+	e := core.Event{Kind: core.EventAlertOver, Reason: fmt.Sprintf("the problem %q is over", kind.Title), Facts: kind.Over(row.Severity)}
 	row.Severity = ""
-	return change{changeKey: changeKey{card: card, isEnd: true}, after: alert.After, row: row, event: e}
+	return change{changeKey: changeKey{card: card, isEnd: true}, after: kind.After, row: row, event: e}
 }
 
 func (c change) command(state *core.State) (core.SetRow, error) {

@@ -13,7 +13,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
-// site is a cluster with one declared alert, about the fan of node a.
+var kindFan = status.Declare(status.Kind{ID: "fan", Title: "A fan has stopped", Rank: status.RankAtRisk, After: time.Minute})
+
+// site is a cluster with a check of the fan of node a.
 type site struct {
 	t        *testing.T
 	snapshot api.Snapshot
@@ -30,15 +32,17 @@ func newSite(t *testing.T) *site {
 	s.snapshot.State.Level, s.snapshot.State.NextID = core.OldestLevel, 1
 	s.snapshot.Facts.View.Settled = true
 	s.snapshot.Facts.View.Voters = s.snapshot.State.NodeNames()
-	s.recorder.Features = []status.Feature{{Alerts: []status.Alert{{Kind: "fan", Title: "A fan has stopped", After: time.Minute, Check: s.checkFan}}}}
+	s.recorder.Features = []status.Feature{{Problems: s.checkFan}}
 	return s
 }
 
-func (s *site) checkFan(_ api.Snapshot, _ status.Status, list *status.Problems) bool {
+func (s *site) checkFan(_ api.Snapshot, _ status.Status, list *status.Problems) {
 	if s.isBroken && !s.isSilent {
-		list.Report(s.rank, status.Finding{Kind: "fan", Subject: status.AboutNode("a"), Title: status.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
+		list.AddAs(s.rank, status.Finding{Kind: kindFan, Subject: status.AboutNode("a"), Title: status.Its("fan \u202e1 has stopped"), Steps: []string{"replace it"}})
 	}
-	return !s.isSilent
+	if s.isSilent {
+		list.CannotTell(kindFan)
+	}
 }
 
 // wantAfter lets time pass, and checks the beginning of the next notification. An empty text means none.
@@ -106,4 +110,36 @@ func TestReturningProblemMustLastLonger(t *testing.T) {
 	s.wantAfter(interval, "")
 	s.isBroken = true
 	s.wantAfter(justOver, warning)
+}
+
+// A kind needs no code of its own for a notification.
+func TestLastingProblemOfAnyKindIsNotified(t *testing.T) {
+	s := newSite(t)
+	setDaemon := func(isUp bool) {
+		view := s.snapshot.Facts.View.Nodes["w"]
+		view.Daemon = isUp
+		s.snapshot.Facts.View.Nodes["w"] = view
+	}
+	setDaemon(false)
+	s.wantAfter(9*time.Minute, "")
+	s.wantAfter(2*time.Minute, "warning keeponed does not work on a node")
+	setDaemon(true)
+	s.wantAfter(11*time.Minute, "warning Resolved: keeponed does not work on a node")
+}
+
+func TestProblemOfALostNodeNeitherBeginsNorEnds(t *testing.T) {
+	setState := func(s *site, state core.NodeState) {
+		node := s.snapshot.State.Nodes["a"]
+		node.State = state
+		s.snapshot.State.Nodes["a"] = node
+	}
+	s := newSite(t)
+	s.isBroken = true
+	setState(s, core.NodeDown)
+	s.wantAfter(2*time.Minute, "")
+	setState(s, core.NodeOnline)
+	s.wantAfter(2*time.Minute, "warning A fan has stopped")
+	s.isBroken = false
+	setState(s, core.NodeDown)
+	s.wantAfter(2*time.Minute, "")
 }

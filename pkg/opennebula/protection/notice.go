@@ -150,11 +150,11 @@ func noticeCommand(state *core.State, service core.ServiceName, vms []opennebula
 	case len(added) > 0:
 		put.EventKind = core.EventUnprotected
 		put.Reason = warningText(added, earlier)
-		put.Facts = opennebula.ProtectionAlert.Raised(core.SeverityWarning, opennebula.ProtectionAdvice)
+		put.Facts = opennebula.KindUnprotected.Raised(core.SeverityWarning, opennebula.ProtectionAdvice)
 	case len(next.VMs) == 0:
 		put.EventKind = core.EventProtected
 		put.Reason = "the VMs that were reported as unprotected can restart again, or are excluded or deleted"
-		put.Facts = opennebula.ProtectionAlert.Over(core.SeverityWarning)
+		put.Facts = opennebula.KindUnprotected.Over(core.SeverityWarning)
 	}
 	return put, err
 }

@@ -24,15 +24,15 @@ type storedFault struct {
 
 // faultKind is a kind of fault, with the events that begin and end it.
 type faultKind struct {
-	alert        status.Alert
+	alert        *status.Kind
 	name         string
 	begins, ends core.EventKind
 	over         string // the reason of the recovery event
 }
 
 var (
-	driverFault     = faultKind{opennebula.DriverAlert, "drivers", core.EventDriverFailed, core.EventDriverWorks, "all drivers of OpenNebula run again"}
-	monitoringFault = faultKind{opennebula.MonitoringAlert, "monitoring", core.EventUnmonitored, core.EventMonitored, "OpenNebula monitors each host that is in use again"}
+	driverFault     = faultKind{opennebula.KindDriver, "drivers", core.EventDriverFailed, core.EventDriverWorks, "all drivers of OpenNebula run again"}
+	monitoringFault = faultKind{opennebula.KindMonitoring, "monitoring", core.EventUnmonitored, core.EventMonitored, "OpenNebula monitors each host that is in use again"}
 )
 
 const (

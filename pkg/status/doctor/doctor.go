@@ -26,6 +26,7 @@ type examination struct {
 	found   map[core.NodeName]Findings
 	self    core.NodeName                      // the node that runs doctor
 	offsets map[core.NodeName]core.ClockOffset // clocks of the others; without an entry: not measured
+	status  status.Status                      // from the results of this examination
 	checks  []api.Check
 }
 
@@ -61,9 +62,10 @@ func (c *Checker) Doctor(ctx context.Context) api.Doctor {
 	for _, refresh := range c.Refresh {
 		refresh(ctx, &e.facts)
 	}
+	e.takeStatus(c.Features, layout)
 	e.quorum()
 	e.members()
-	e.tolerance(c.Features, layout)
+	e.checks = append(e.checks, report.ToleranceChecks(e.status.Tolerance)...)
 	for _, name := range e.state.NodeNames() {
 		e.links(name)
 		e.bmc(name)
@@ -91,6 +93,7 @@ func (c *Checker) Doctor(ctx context.Context) api.Doctor {
 	}
 	c.checkSelf(ctx, &e)
 	e.reboots()
+	e.otherProblems()
 	return api.Doctor{Checks: append(e.checks, ofFeatures...)}
 }
 
@@ -131,31 +134,50 @@ func (e *examination) guard(self core.NodeName, silent time.Duration) {
 }
 
 func (e *examination) quorum() {
-	problem := ""
-	if !e.facts.Quorum {
-		problem = "no leader has a quorum, so no service is started or moved: start the missing nodes, or check their links"
+	if e.facts.Quorum {
+		e.add("", "quorum", "", fmt.Sprintf("%s leads", e.facts.Leader))
+		return
 	}
-	e.add("", "quorum", problem, fmt.Sprintf("%s leads", e.facts.Leader))
+	e.addProblems("quorum", status.KindQuorum)
 }
 
 // members checks that each node of the cluster document has joined.
 func (e *examination) members() {
-	for _, node := range e.state.Spec.Nodes {
-		if _, isMember := e.state.Nodes[node.Name]; !isMember {
-			e.addNeeding(api.NeedsOtherNode, "", "members", string(node.Name)+" is in the cluster document, but has not joined: `keepone status` shows what to do", "")
+	for _, p := range e.status.Problems {
+		if p.Kind == status.KindUnjoined {
+			e.addNeeding(api.NeedsOtherNode, "", "members", p.Subject.Name+": "+p.Advice(), "")
 		}
 	}
 }
 
-// tolerance adds the verdict of the status, from the results of this examination.
-func (e *examination) tolerance(features []status.Feature, layout api.Ceph) {
+// addProblems adds a failed check for each problem of a kind.
+func (e *examination) addProblems(what string, kind *status.Kind) {
+	for _, p := range e.status.Problems {
+		if p.Kind == kind {
+			e.checks = append(e.checks, p.Check(what))
+		}
+	}
+}
+
+// otherProblems adds a note for each problem of the status that no check covers. The checks are about what a failover needs.
+func (e *examination) otherProblems() {
+	for _, p := range e.status.Problems {
+		if !p.Kind.HasCheck && !p.Muted && !p.IsExplained() {
+			note := p.Check(p.CardID())
+			note.OK, note.Note = true, true
+			e.checks = append(e.checks, note)
+		}
+	}
+}
+
+// takeStatus computes the status from the results of this examination.
+func (e *examination) takeStatus(features []status.Feature, layout api.Ceph) {
 	if layout.Problem == "" && e.facts.Own != nil { // otherwise the holder's outlook counts
 		own := e.facts.Own[e.self]
 		own.Ceph = NewCephOutlook(e.state.Spec, layout, e.facts.Now)
 		e.facts.Own[e.self] = own
 	}
-	status := status.NewStatus(api.Snapshot{State: e.state, Facts: e.facts}, features)
-	e.checks = append(e.checks, report.ToleranceChecks(status.Tolerance)...)
+	e.status = status.NewStatus(api.Snapshot{State: e.state, Facts: e.facts}, features)
 }
 
 // openPort is what to do if only heartbeats are lost.
@@ -185,7 +207,7 @@ func (e *examination) links(name core.NodeName) {
 // devices reports fence devices of a node or host that respond, and may fail in a fence.
 func (e *examination) devices(table string, name core.NodeName) {
 	for _, problem := range status.DeviceFindings(&e.state, e.facts.View, table, name) {
-		e.add(name, "fence devices", problem.Text+": "+problem.Next, "")
+		e.add(name, "fence devices", problem.Advice(), "")
 	}
 }
 
@@ -208,7 +230,7 @@ func (e *examination) bmc(name core.NodeName) {
 func (e *examination) hears(name core.NodeName) {
 	report := e.facts.View.Nodes[name].Report
 	if report == nil || len(report.HeartbeatsFrom) == 0 {
-		return // another check reports it, or the version is older
+		return // another check reports it
 	}
 	var missing []string
 	for _, other := range e.state.NodeNames() {
@@ -323,6 +345,8 @@ func (e *examination) versions() {
 	slices.Sort(list)
 	switch {
 	case len(list) == 0:
+	case e.state.IsTooOld():
+		e.addProblems("versions", status.KindUpgrade)
 	case len(list) > 1:
 		e.add("", "versions", strings.Join(list, "; ")+": finish the upgrade", "")
 	case core.FinalizeDue(e.state, e.facts.View):

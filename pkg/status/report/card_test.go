@@ -113,7 +113,7 @@ func TestEachProblemHasOneCard(t *testing.T) {
 			t.Errorf("%d: the IDs are %v", i, slices.Collect(maps.Keys(cards)))
 		}
 		for _, p := range s.Problems {
-			if _, has := cards[p.Card]; !has || p.Kind == "" {
+			if _, has := cards[p.Card]; !has || p.Kind == nil {
 				t.Errorf("%d: %+v has no card", i, p)
 			}
 		}
@@ -164,24 +164,24 @@ func TestMute(t *testing.T) {
 
 func TestMuteOfCriticalCard(t *testing.T) {
 	const whileCritical, whileWarning = `{"For":86400000000000,"Critical":true}`, `{"For":86400000000000}`
-	down := func(host string, mutable bool) status.Problem {
-		return status.Problem{Kind: "guests", About: "host " + host, Text: "VM web is down", Mutable: mutable}
+	down := func(host string, mutable bool) status.Finding {
+		return status.Finding{Kind: status.KindVMs, Subject: status.AboutHost(host), Title: status.Fact("VM web is down"), Mutable: mutable}
 	}
 	for name, c := range map[string]struct {
-		problems []status.Problem
+		problems []status.Finding
 		id, row  string
 		want     bool
 	}{
-		"by its ID":                      {[]status.Problem{down("k1", true)}, "guests/k1", whileCritical, true},
-		"one of several alike":           {[]status.Problem{down("k1", true), down("k2", true), down("k3", true)}, "guests/k1", whileCritical, true},
-		"by its kind":                    {[]status.Problem{down("k1", true)}, "guests", whileCritical, false},
-		"it has become critical":         {[]status.Problem{down("k1", true)}, "guests/k1", whileWarning, false},
-		"another problem is not mutable": {[]status.Problem{down("k1", true), down("k1", false)}, "guests/k1", whileCritical, false},
+		"by its ID":                      {[]status.Finding{down("k1", true)}, "guests/k1", whileCritical, true},
+		"one of several alike":           {[]status.Finding{down("k1", true), down("k2", true), down("k3", true)}, "guests/k1", whileCritical, true},
+		"by its kind":                    {[]status.Finding{down("k1", true)}, "guests", whileCritical, false},
+		"it has become critical":         {[]status.Finding{down("k1", true)}, "guests/k1", whileWarning, false},
+		"another problem is not mutable": {[]status.Finding{down("k1", true), down("k1", false)}, "guests/k1", whileCritical, false},
 	} {
 		snapshot := statustest.Healthy()
 		snapshot.State.Tables = map[core.TableName]map[string]core.Row{status.MuteTable.Name: {c.id: {Value: c.row, At: snapshot.Facts.Now}}}
 		feature := status.Feature{Problems: func(_ api.Snapshot, _ status.Status, list *status.Problems) {
-			list.Add(status.RankServiceDown, c.problems...)
+			list.AddAs(status.RankServiceDown, c.problems...)
 		}}
 		card, _ := status.NewStatus(snapshot, []status.Feature{feature}).Card("guests/k1")
 		if card.ID != "guests/k1" || (card.Muted != nil) != c.want {

@@ -16,7 +16,7 @@ import (
 func withFindings(rank status.Rank, findings ...status.Finding) []status.Feature {
 	return []status.Feature{{Problems: func(_ api.Snapshot, _ status.Status, list *status.Problems) {
 		for _, f := range findings {
-			list.Report(rank, f)
+			list.AddAs(rank, f)
 		}
 	}}}
 }
@@ -41,7 +41,7 @@ func cardIDs(s status.Status) []string {
 
 func TestPlannedWorkExplainsOnlyTheNodesThatItNames(t *testing.T) {
 	for absent, isExplained := range map[string]bool{"b": true, "w": false} {
-		work := status.Finding{Kind: "work", Subject: status.AboutCluster(), Title: status.Fact("work"), Expects: status.Expected{Absent: []string{absent}}}
+		work := status.Finding{Kind: status.KindOf("work"), Subject: status.AboutCluster(), Title: status.Fact("work"), Expects: status.Expected{Absent: []string{absent}}}
 		s := status.NewStatus(withoutB(), withFindings(status.RankNotice, work))
 		if hasOwnCard := slices.Contains(cardIDs(s), "lost/b"); hasOwnCard == isExplained {
 			t.Errorf("work on %s: the cards are %q", absent, cardIDs(s))
@@ -71,9 +71,9 @@ func TestPressingProblemKeepsItsStepsOnASmallScreen(t *testing.T) {
 	long := strings.Repeat("This sentence fills the screen. ", 12)
 	var findings []status.Finding
 	for _, kind := range []string{"old", "older", "oldest"} {
-		findings = append(findings, status.Finding{Kind: kind, Subject: status.AboutCluster(), Title: status.Fact("%s", kind), Cause: long, Steps: []string{long}})
+		findings = append(findings, status.Finding{Kind: status.KindOf(kind), Subject: status.AboutCluster(), Title: status.Fact("%s", kind), Cause: long, Steps: []string{long}})
 	}
-	findings = append(findings, status.Finding{Kind: "roll", Subject: status.AboutCluster(), Title: status.Fact("halted"), Steps: []string{"`keepone roll resume`"}, Pressing: true})
+	findings = append(findings, status.Finding{Kind: status.KindOf("roll"), Subject: status.AboutCluster(), Title: status.Fact("halted"), Steps: []string{"`keepone roll resume`"}, Pressing: true})
 	var out strings.Builder
 	if err := StatusText(&out, status.NewStatus(statustest.Healthy(), withFindings(status.RankAtRisk, findings...)), terminal.Style{Width: 80, Lines: 24}); err != nil {
 		t.Fatal(err)

@@ -197,7 +197,7 @@ func TestSharedGUID(t *testing.T) {
 		snapshot.Facts.View.Nodes["w"].Report.BMCIdentities = map[core.NodeName]core.Identity{"a": {GUID: c.a}, "b": {GUID: c.b}}
 		advised := 0
 		for _, p := range status.NewStatus(snapshot, nil).Problems {
-			if p.Kind == "identity" && strings.Contains(p.Next, c.want) {
+			if p.Kind.ID == "identity" && strings.Contains(p.Next, c.want) {
 				advised++
 			}
 		}

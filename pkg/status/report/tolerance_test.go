@@ -34,9 +34,9 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 	}{
 		"healthy":                     {func(*api.Snapshot) {}, status.ToleranceYes, "would survive the loss of any one machine", ""},
 		"a node has not joined":       {withoutWitness, status.ToleranceNo, "would not survive the loss of a or b", "unjoined"},
-		"a member has no vote":        {func(s *api.Snapshot) { s.Facts.View.Voters = []core.NodeName{"a", "b"} }, status.ToleranceNo, "a or b", status.KindTolerance},
+		"a member has no vote":        {func(s *api.Snapshot) { s.Facts.View.Voters = []core.NodeName{"a", "b"} }, status.ToleranceNo, "a or b", status.KindTolerance.ID},
 		"only the BMC counts":         {func(s *api.Snapshot) { s.State.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff} }, status.ToleranceYes, "only if its BMC", ""},
-		"Ceph needs a node":           {withCeph(api.CephOutlook{Recoveries: backfill, At: now, Expires: now}), status.ToleranceNo, "the loss of b", status.KindTolerance},
+		"Ceph needs a node":           {withCeph(api.CephOutlook{Recoveries: backfill, At: now, Expires: now}), status.ToleranceNo, "the loss of b", status.KindTolerance.ID},
 		"Ceph was read before a boot": {withCeph(api.CephOutlook{Recoveries: map[core.NodeName]ceph.Recovery{"b": {}}, Expires: now}), status.ToleranceUnknown, "not been checked", ""},
 		"Ceph was read long ago":      {withCeph(api.CephOutlook{}), status.ToleranceUnknown, "not been checked", ""},
 		"Ceph does not respond":       {withCeph(api.CephOutlook{Problem: "timeout", Expires: now}), status.ToleranceUnknown, "timeout", ""},
@@ -52,7 +52,7 @@ func TestAllCommandsGiveOneAnswer(t *testing.T) {
 			}
 			kinds := ""
 			for _, p := range st.Problems {
-				kinds += p.Kind
+				kinds += p.Kind.ID
 			}
 			if kinds != c.problem {
 				t.Errorf("got the problems %q, want %q", kinds, c.problem)
@@ -81,13 +81,9 @@ func TestNodeThatHasNotJoinedFailsTheFenceCheckAndAlerts(t *testing.T) {
 	if !status.NewFenceCheck(api.FenceCheck{Look: snapshot}, nil).HasFailed() {
 		t.Error("the fence check passes")
 	}
-	var found status.Problems
-	st := status.NewStatus(snapshot, nil)
-	for _, alert := range st.Alerts() {
-		alert.Check(snapshot, st, &found)
-	}
-	if got := len(found[status.RankAtRisk]); got != 1 {
-		t.Errorf("got %d alerts, want 1", got)
+	problems := status.NewStatus(snapshot, nil).Problems
+	if len(problems) != 1 || problems[0].Kind.Notified != status.WhenLasting || problems[0].IsExplained() {
+		t.Errorf("got %+v, want one problem with a notification", problems)
 	}
 }
 

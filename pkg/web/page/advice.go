@@ -6,6 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
@@ -41,7 +42,7 @@ func (v View) allCards() []status.Card {
 	if !hasCard {
 		return v.Status.Cards
 	}
-	isAboutProtection := func(c status.Card) bool { return strings.HasPrefix(c.ID, protectionCardID) }
+	isAboutProtection := func(c status.Card) bool { return strings.HasPrefix(c.ID, opennebula.KindUnprotected.ID) }
 	if at := slices.IndexFunc(v.Status.Cards, isAboutProtection); at >= 0 { // the page can add the names and the reasons
 		cards := slices.Clone(v.Status.Cards)
 		cards[at].Title, cards[at].Text = protection.Title, protection.Text
@@ -61,8 +62,8 @@ func (v View) Cards() []card {
 	headline := v.Statement().Text
 	for _, c := range v.allCards() {
 		out := card{Card: c, Urgency: urgencySoon, Word: "Warning", Offers: v.muteOffers(c), IsHeadline: len(list) == 0 && c.Title == headline}
-		switch kind, _, _ := strings.Cut(c.ID, "/"); kind {
-		case protectionCardID:
+		switch status.KindOf(c.ID) {
+		case opennebula.KindUnprotected:
 			out.VMs = Query{Show: showUnprotected}.Link()
 			if _, isOfStatus := v.Status.Card(c.ID); !isOfStatus { // there is nothing to mute
 				out.Offers = nil
@@ -73,7 +74,7 @@ func (v View) Cards() []card {
 		switch {
 		case c.Muted != nil:
 			out.Urgency, out.Word = "muted", "Muted by "+history.Person(c.Muted.By)+" until "+v.Clock(c.Muted.Until)
-		case c.Severity == core.SeverityInfo && (c.StopsCluster || c.ID == plan.KindRoll):
+		case c.Severity == core.SeverityInfo && (c.StopsCluster || c.ID == plan.KindRoll.ID):
 			out.Urgency, out.Word = urgencyWait, "Planned work"
 			out.Offers = nil
 		case c.Severity == core.SeverityInfo:

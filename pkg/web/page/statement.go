@@ -208,7 +208,7 @@ func (v View) toDo() (urgency, string) {
 		return urgencyWait, "Wait: keepone is working on it."
 	case slices.ContainsFunc(v.Status.Services, func(s status.Service) bool { return !v.certain(s) }):
 		return urgencyWait, "Checking whether a node has failed. Wait."
-	case len(shown) > 0 && shown[0].Pressing && shown[0].ID == plan.KindRoll:
+	case len(shown) > 0 && shown[0].Pressing && shown[0].ID == plan.KindRoll.ID:
 		return urgencySoon, "The roll waits for you."
 	case len(shown) > 0 && shown[0].Pressing:
 		return urgencySoon, "Check the mains power now."

@@ -218,7 +218,7 @@ func (v View) protectionCard() (status.Card, bool) {
 	if !index.isCurrent || len(lacking) == 0 || isExplained {
 		return status.Card{}, false
 	}
-	c := status.Card{ID: protectionCardID, Severity: core.SeverityInfo, Title: phrase.CountWith(len(lacking), "VM is", "VMs are") + " not fully protected"}
+	c := status.Card{ID: opennebula.KindUnprotected.ID, Severity: core.SeverityInfo, Title: phrase.CountWith(len(lacking), "VM is", "VMs are") + " not fully protected"}
 	if index.counts.Unprotected == len(lacking) {
 		c.Title = phrase.CountWith(len(lacking), "VM is", "VMs are") + " not protected"
 	}
@@ -259,12 +259,10 @@ func namesOrCount(group opennebula.ReasonGroup) string {
 	return group.VMs()
 }
 
-const protectionCardID = opennebula.KindUnprotected
-
 // explainsProtection reports whether a card is about something that reduces the protection of VMs while it lasts.
 func explainsProtection(c status.Card) bool {
-	kind, _, _ := strings.Cut(c.ID, "/")
-	return slices.Contains([]string{status.KindLost, status.KindVMs, status.KindDrained, status.KindPower, status.KindQuorum, plan.KindRoll}, kind)
+	kinds := []*status.Kind{status.KindLost, status.KindVMs, status.KindDrained, status.KindPower, status.KindQuorum, plan.KindRoll}
+	return slices.Contains(kinds, status.KindOf(c.ID))
 }
 
 // firstNames returns a list such as "db, mail, web and 4 more".
