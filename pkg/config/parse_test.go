@@ -23,7 +23,13 @@ func TestParseGood(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if spec.Timing != DefaultTiming() || spec.Manager != core.ManagerKeepone {
+	const ms = time.Millisecond
+	timing := core.Timing{
+		Heartbeat: 200 * ms, Suspect: time.Second, Lease: 3 * time.Second, LeaseMargin: 300 * ms, Down: 3 * time.Second,
+		RaftElection: 400 * ms, OffReadings: 100 * ms,
+	}
+	restart := core.RestartSpec{Failures: 3, Window: 10 * time.Minute, Backoff: time.Second, MaxBackoff: 30 * time.Second}
+	if spec.Timing != timing || spec.Manager != core.ManagerKeepone {
 		t.Errorf("defaults are missing: %+v", spec)
 	}
 	b, front := spec.Node("b"), spec.Service("front")
@@ -31,7 +37,7 @@ func TestParseGood(t *testing.T) {
 		t.Errorf("node b is %+v", b)
 	}
 	if front.Volume.Mapper != "auto" || front.Volume.FS != "ext4" || front.StartLimit != time.Minute ||
-		front.Restart != DefaultRestart() || front.Probes[0].Port != 2633 {
+		front.Restart != restart || front.Probes[0].Port != 2633 {
 		t.Errorf("service front is %+v", front)
 	}
 	if front.Network.MAC != deriveMAC("demo", "front") || front.Network.MAC[1] != '2' && front.Network.MAC[1] != '6' &&

@@ -106,12 +106,6 @@ func restartSettings(r *core.RestartSpec) settingTable {
 	}}
 }
 
-// DefaultRestart returns the defaults of [service.restart].
-func DefaultRestart() (restart core.RestartSpec) {
-	restartSettings(&restart).setDefaults()
-	return restart
-}
-
 func readRestart(s section) (restart core.RestartSpec) {
 	restartSettings(&restart).read(s)
 	if !s.has("max_backoff") {

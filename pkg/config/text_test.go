@@ -186,14 +186,15 @@ func TestNodeFile(t *testing.T) {
 		t.Errorf("places that are not the usual ones, and no others, belong into\n%s", text)
 	}
 	for _, c := range []struct{ text, want string }{
-		{"name = \"a\"", "node.toml:1:1: links is missing: links = [\"10.0.0.1\"]"},
+		{"name = \"a\"", "node.toml:1:1: links is missing: links = [\"10.0.0.1\", \"10.1.0.1\"]"},
 		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\nport = 1", "node.toml:3:1: unknown key port; did you mean ports?"},
 		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\ndata_dir = \"d\"", `node.toml:3:1: data_dir is "d": it must be an absolute path`},
 		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[ports]\nguard = 7481", "node.toml:4:1: heartbeat and guard both use UDP port 7481: each needs its own"},
 		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[metrics]\nlisten = \"9480\"", `node.toml:4:1: metrics.listen is "9480": it must be an IP address with a port, such as "10.0.0.1:9480"`},
 		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[watchdog]\ntimeout = \"20s\"", `node.toml:4:1: watchdog.timeout is set, but device is missing: device = "/dev/watchdog0"`},
 		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[watchdog]\ndevice = \"/dev/watchdog\"", "node.toml:4:1: watchdog.device is \"/dev/watchdog\": it must have a number, such as \"/dev/watchdog0\". `ls /sys/class/watchdog` lists them"},
-		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[watchdog]\ndevice = \"/dev/watchdog1\"\ntimeout = \"5s\"", "node.toml:5:1: watchdog.timeout is 5s: it must be whole seconds, from 10s to 1m"},
+		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[watchdog]\ndevice = \"/dev/watchdog1\"\ntimeout = \"5s\"", "node.toml:5:1: watchdog.timeout is 5s: it must be at least 10s"},
+		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[watchdog]\ndevice = \"/dev/watchdog1\"\ntimeout = \"10.5s\"", "node.toml:5:1: watchdog.timeout is 10.5s: it must be whole seconds"},
 		{"name = \"a\"\nlinks = [\"10.0.0.1\"]\n[log]\nlevel = \"loud\"", `node.toml:4:1: log.level is "loud": it must be one of debug, info, warn, error`},
 	} {
 		if _, err := ParseNode(c.text, "node.toml"); err == nil || err.Error() != c.want {

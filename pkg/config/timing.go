@@ -69,12 +69,6 @@ func timingSettings(t *core.Timing) settingTable {
 	}}
 }
 
-// DefaultTiming returns the defaults of [timing].
-func DefaultTiming() (t core.Timing) {
-	timingSettings(&t).setDefaults()
-	return t
-}
-
 // maxTimeWithoutLeader returns the longest gap in acknowledgements when a leader fails. The followers notice a silent
 // leader within two election timeouts. The election takes up to two more, because Raft randomizes each
 // timeout to between one and two times the setting.

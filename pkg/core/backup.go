@@ -128,6 +128,3 @@ const (
 	BackupFailed = "its backup failed: "
 	BackupWorks  = "its backups work again"
 )
-
-// sealedPrefix marks a sealed secret in the cluster document.
-const sealedPrefix = "sealed:"

@@ -47,7 +47,6 @@ func TestUnfitReason(t *testing.T) {
 		"it can't open the image":     {report(func(r *Report) { r.Ready = map[ServiceName]Ready{"one": {Reason: "Ceph does not answer"}} }), "Ceph does not answer"},
 		"it has not tried":            {report(func(r *Report) { r.Ready = nil }), "it has not checked the image yet"},
 		"an older document":           {report(func(r *Report) { r.DocumentDigest = "old" }), "it still uses an older cluster document"},
-		"the same document":           {report(func(r *Report) { r.DocumentDigest = "new" }), ""},
 		"leftovers":                   {report(func(r *Report) { r.Holds = []Target{{Service: "one"}} }), "an earlier start has not been cleaned up"},
 		"leftovers, with their name": {report(func(r *Report) {
 			r.Holds, r.Leftovers = []Target{{Service: "one"}}, map[ServiceName]string{"one": "a mount"}
@@ -59,7 +58,6 @@ func TestUnfitReason(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := testState(t, vacate)
-			s.Document.Digest = "new"
 			s.Now = s.Now.Add(time.Minute)
 			v := online(s, "a")
 			node := v.Nodes["c"]

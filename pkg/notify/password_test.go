@@ -12,7 +12,7 @@ import (
 // repository with its password. No message has that password.
 func TestMessageHidesRepositoryPassword(t *testing.T) {
 	state := core.State{
-		Cluster: "garage", NextID: 2, Now: core.Time(time.Hour),
+		Cluster: "garage", Level: core.Level, NextID: 2, Now: core.Time(time.Hour),
 		Spec:     core.Spec{Services: []core.ServiceSpec{{Name: "one"}}},
 		Services: map[core.ServiceName]core.Service{"one": {Name: "one"}},
 		History: []core.Event{{

@@ -120,7 +120,9 @@ func (f Forecast) printOutcome(p *terminal.Printer, loss report.WhatIf) []Wait {
 	text := forecastSentence(node, f.Starts, waits)
 	until := f.frontEndObstacle(loss)
 	switch fence := f.StorageFence; {
-	case loss.BMC == "" || loss.NoAction != "" || fence == nil:
+	case loss.BMC == "" || loss.NoAction != "":
+	case fence == nil: // nothing is known about it, so nothing is promised
+		until = fmt.Sprintf("you confirm that %s is off", node)
 	case fence.Obstacle != "":
 		obstacle := FenceObstacle{Kind: fence.Obstacle, Detail: fence.Detail}
 		p.Problem(fmt.Sprintf("The VMs of %s would stay down and wait for an operator. keepone can't cut %[1]s off from Ceph, because %s", node, obstacle.Text()),

@@ -9,7 +9,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -24,7 +23,7 @@ func TestScheduleWithAWrongClock(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				cluster := &scheduleTest{leader: "n1", last: core.LastBackup{Time: time.Now().Add(c.first)}, skew: c.later}
+				cluster := &scheduleTest{leader: "n1", last: backupResult{Time: time.Now().Add(c.first)}, skew: c.later}
 				runSchedule(t, cluster, 49*time.Hour)
 				if len(cluster.asked) != 3 {
 					t.Errorf("got %d backups, want one at once and one in each of two nights", len(cluster.asked))

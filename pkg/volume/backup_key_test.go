@@ -75,6 +75,7 @@ func (k *keyTest) keyOfBackup() (string, error) {
 func (k *keyTest) problems() string {
 	snapshot := api.Snapshot{State: requests.WithoutSecrets(k.cluster.State())}
 	st := status.Status{Services: []status.Service{{Name: "one"}}}
+	BackupOf.Set(&st.Services[0].Extra, &NewestBackup{Time: "2026-01-01T00:00:00Z"})
 	var list status.Problems
 	problems(snapshot, st, &list)
 	var texts []string

@@ -25,7 +25,7 @@ type scheduleTest struct {
 	mu      sync.Mutex
 	answers map[core.NodeName]string
 	asked   []core.NodeName
-	last    core.LastBackup
+	last    backupResult
 	leader  core.NodeName
 	isNew   bool          // the service has never run
 	skew    time.Duration // of the clock of the nodes that make backups
@@ -38,11 +38,13 @@ func (c *scheduleTest) Watch() (core.State, <-chan struct{}) { return c.State(),
 func (c *scheduleTest) State() core.State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	service := core.Service{Grant: &core.Grant{Node: "n1"}, Backup: c.last, LastHolder: "n1"}
+	service := core.Service{Grant: &core.Grant{Node: "n1"}, LastHolder: "n1"}
 	if c.isNew {
 		service = core.Service{}
 	}
+	row, _ := json.Marshal(c.last)
 	return core.State{
+		Level: core.Level, Tables: map[core.TableName]map[string]core.Row{backupTable.Name: {"one": {Value: string(row)}}},
 		Spec: core.Spec{
 			Nodes:    []core.NodeSpec{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}, {Name: "n4", Witness: true}},
 			Services: []core.ServiceSpec{{Name: "one", Backup: core.BackupSpec{Every: 24 * time.Hour, Start: 2 * time.Hour, Keep: 1, Place: core.BackupPlace{To: "/mnt"}}}},
@@ -55,8 +57,7 @@ func (c *scheduleTest) State() core.State {
 func (c *scheduleTest) Propose(_ context.Context, command core.Command) (core.Outcome, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last.Failure = command.(core.NoteBackup).Failure
-	return core.Done, nil
+	return core.Done, json.Unmarshal([]byte(command.(core.SetRow).Value), &c.last)
 }
 
 func (c *scheduleTest) call(_ context.Context, node core.NodeName, _ string, _, resp any) error {
@@ -66,7 +67,7 @@ func (c *scheduleTest) call(_ context.Context, node core.NodeName, _ string, _, 
 	switch answer := c.answers[node]; answer {
 	case "", "busy":
 		if answer == "" {
-			c.last = core.LastBackup{Time: time.Now().Add(c.skew)}
+			c.last = backupResult{Time: time.Now().Add(c.skew)}
 		}
 		result, err := json.Marshal(BackupDone{Busy: answer != ""})
 		*resp.(*requests.HolderAnswer) = requests.HolderAnswer{Ended: true, Result: result}

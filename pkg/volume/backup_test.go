@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -73,7 +74,7 @@ func TestBackupLeavesOneSnapshot(t *testing.T) {
 			image := &imageSnapshots{names: []string{"old"}, fail: c.fail}
 			var events []string
 			s := handled(&Server{Server: &requests.Server{
-				Cluster: backedUp{&events},
+				Cluster: backedUp{&events}, Token: rand.Text,
 			}, Jobs: Jobs{BackUp: func(_ context.Context, job BackupJob, each func(BackupNews) error) error {
 				return c.helper(job, each)
 			}}})
@@ -110,7 +111,7 @@ func (b backedUp) Propose(_ context.Context, c core.Command) (core.Outcome, erro
 	if event, ok := c.(core.AddEvent); ok {
 		*b.events = append(*b.events, event.Reason)
 	}
-	return 0, nil
+	return core.Done, nil
 }
 
 // TestBackupRequest: bad input is refused before anything is done.

@@ -21,8 +21,10 @@ type growCluster struct {
 }
 
 func (c growCluster) Propose(_ context.Context, command core.Command) (core.Outcome, error) {
-	*c.events = append(*c.events, command.(core.AddEvent).Reason)
-	return 0, nil
+	if event, ok := command.(core.AddEvent); ok {
+		*c.events = append(*c.events, event.Reason)
+	}
+	return core.Done, nil
 }
 
 // TestGrowVolume: the holder grows its whole volume, and another node only the image.

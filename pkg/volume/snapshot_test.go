@@ -22,7 +22,9 @@ type snapshotCluster struct {
 }
 
 func (c *snapshotCluster) Propose(_ context.Context, command core.Command) (core.Outcome, error) {
-	c.events = append(c.events, command.(core.AddEvent).Reason)
+	if event, ok := command.(core.AddEvent); ok {
+		c.events = append(c.events, event.Reason)
+	}
 	return core.Done, nil
 }
 

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -78,12 +79,12 @@ func withBackup(days int) api.Snapshot {
 	snapshot := statustest.Healthy()
 	snapshot.State.Spec.Services = slices.Clone(snapshot.State.Spec.Services)
 	snapshot.State.Spec.Services[0].Backup = core.BackupSpec{Every: 24 * time.Hour, Place: core.BackupPlace{To: "/mnt/nas/keepone"}}
-	svc := snapshot.State.Services["front"]
-	svc.Backup = core.LastBackup{Time: snapshot.Facts.At.AddDate(0, 0, -days), To: "/mnt/nas/keepone"}
+	last := backupResult{Time: snapshot.Facts.At.AddDate(0, 0, -days), To: "/mnt/nas/keepone"}
 	if days > 1 {
-		svc.Backup.Failure = "b: /mnt/nas/keepone is full. The earlier backups are unchanged. Free space there, or keep fewer backups"
+		last.Failure = "b: /mnt/nas/keepone is full. The earlier backups are unchanged. Free space there, or keep fewer backups"
 	}
-	snapshot.State.Services = map[core.ServiceName]core.Service{"front": svc}
+	row, _ := json.Marshal(last)
+	snapshot.State.Tables = map[core.TableName]map[string]core.Row{backupTable.Name: {"front": {Value: string(row)}}}
 	return snapshot
 }
 

@@ -75,17 +75,13 @@ func handled(s *Server) *Server {
 	return s
 }
 
-// TestTokenWithoutLeader: a daemon that finds no leader after its start does not call a token wrong, and
-// does not ask for `keepone upgrade finalize`.
+// TestTokenWithoutLeader: a daemon that finds no leader after its start does not call a token wrong.
 func TestTokenWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &requeststest.OneMember{Has: core.State{Spec: core.Spec{Cluster: "test"}}}
 		s := &Server{Server: &requests.Server{Node: "n1", Cluster: cluster, Started: time.Now(), Current: make(chan struct{})}}
 		if _, err := s.Web(t.Context(), Request{Token: "x", Method: MethodUser}, nil); rpc.CodeOf(err) != rpc.CodeNoQuorum {
 			t.Errorf("use a token: %v", err)
-		}
-		if _, err := s.addWebToken(t.Context(), requests.Caller{}, AddToken{Name: "ann", Role: RoleView, For: time.Hour}, nil); rpc.CodeOf(err) != rpc.CodeNoQuorum {
-			t.Errorf("add a token: %v", err)
 		}
 	})
 }

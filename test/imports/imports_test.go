@@ -318,7 +318,7 @@ func TestCoreIsPure(t *testing.T) {
 	for _, p := range list(t, "./pkg/core") {
 		for _, i := range p.Imports {
 			switch i {
-			case "cmp", "errors", "fmt", "maps", "net/netip", "reflect", "slices", "strings", "time":
+			case "cmp", "errors", "fmt", "maps", "net/netip", "reflect", "slices", "strconv", "strings", "time":
 			default:
 				t.Errorf("pkg/core imports %s", i)
 			}

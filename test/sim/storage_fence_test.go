@@ -74,7 +74,6 @@ func TestStorageFenceIsRefused(t *testing.T) {
 		"a login succeeds":   {"at 10s bmc-dead n3\nat 10s isolate n3", "the front-end can log in there"},
 		"no permission":      {"at 9s unblock-refused\nat 10s pull-plug n3", "keepone ceph setup"},
 		"disabled":           {"no-storage-fence\nat 10s pull-plug n3", "storage_fence is false"},
-		"upgrade not final":  {"level 16\nat 10s pull-plug n3", "has not been enabled yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, fenceCluster+c.script+"\nrun 40s")

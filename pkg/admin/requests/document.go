@@ -34,8 +34,8 @@ func (s *Server) checkDocument(ctx context.Context, _ Caller, ask api.Config, _ 
 		return api.Changes{}, err
 	}
 	d.changes.Refused = d.problems
-	if d.problems == "" && len(d.changes.Lines) > 0 {
-		state := s.Cluster.State()
+	// A node that has not received the State yet can't try the change.
+	if state := s.Cluster.State(); d.problems == "" && len(d.changes.Lines) > 0 && state.Services != nil {
 		err := core.CheckWithView(state, d.command, func() core.View { return core.View{} })
 		if err == nil {
 			_, err = core.Apply(state, core.Entry{At: state.Now, By: s.Node, Command: d.command})

@@ -113,7 +113,7 @@ func (s slowLogs) StoreLogs(l []*raft.Log) error {
 // TestProposeToNewLeader: a leader that was restarted applies its log before it checks a command.
 // Until then it does not know the level of the cluster, and would refuse the command.
 func TestProposeToNewLeader(t *testing.T) {
-	run(t, 1, func(t *testing.T, c *cluster) {
+	runAt(t, 1, core.OldestLevel-1, func(t *testing.T, c *cluster) {
 		if outcome, err := c.leader().Propose(t.Context(), core.Finalize{Level: core.Level}); outcome != core.Done {
 			t.Fatalf("%v, %v", outcome, err)
 		}

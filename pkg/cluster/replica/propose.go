@@ -86,7 +86,7 @@ func (r *Replica) proposeOnce(ctx context.Context, c core.Command) (core.Outcome
 // that does not check that.
 func (r *Replica) checkTooOld(c core.Command) error {
 	committed := r.raft.CommitIndex()
-	isCurrent := committed > 0 && r.Applied() >= committed
+	isCurrent := committed > 0 && r.raft.AppliedIndex() >= committed
 	state := r.State()
 	err := core.CheckProposal(&state, c)
 	switch {

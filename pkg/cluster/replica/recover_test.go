@@ -107,7 +107,7 @@ func TestRecoverRefuses(t *testing.T) {
 	})
 	t.Run("not a member", func(t *testing.T) {
 		run(t, 3, func(t *testing.T, c *cluster) {
-			if _, err := c.leader().Propose(t.Context(), core.Join{Node: "a", Incarnation: c.ids["a"].Incarnation}); err != nil {
+			if _, err := c.leader().Propose(t.Context(), core.Join{Node: "a", Incarnation: c.ids["a"].Incarnation, Level: core.Level}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)

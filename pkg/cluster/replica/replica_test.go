@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -10,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/cluster/wire"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -329,11 +327,11 @@ func TestRemovedMemberIsOut(t *testing.T) {
 // TestUnderstoodByAll: a command that a member may not know is not committed, whichever node
 // proposes it.
 func TestUnderstoodByAll(t *testing.T) {
-	run(t, 3, func(t *testing.T, c *cluster) {
+	runAt(t, 3, core.OldestLevel, func(t *testing.T, c *cluster) {
 		l := c.leader()
 		for name, m := range c.nodes {
-			outcome, err := m.Propose(t.Context(), core.AddEvent{EventKind: core.EventProblem, Reason: "new"})
-			if outcome != core.Refused || err == nil {
+			outcome, err := m.Propose(t.Context(), core.Configure{Expect: 1, Spec: core.Spec{Services: []core.ServiceSpec{{Backup: core.BackupSpec{Declined: true}}}}})
+			if outcome != core.Refused || !errors.Is(err, core.ErrLevel) {
 				t.Errorf("%s: %s, %v", name, outcome, err)
 			}
 		}
@@ -347,9 +345,6 @@ func TestUnderstoodByAll(t *testing.T) {
 // and nodes are.
 func TestLongTextsAreCut(t *testing.T) {
 	run(t, 3, func(t *testing.T, c *cluster) {
-		if outcome, err := c.leader().Propose(t.Context(), core.Finalize{Level: core.Level}); outcome != core.Done {
-			t.Fatal(err)
-		}
 		tell := core.AddEvent{EventKind: core.EventProblem, Node: "a", Reason: strings.Repeat("\x1b", 900<<10)}
 		huge := tell
 		huge.Reason = strings.Repeat("x", 5<<20)
@@ -360,18 +355,6 @@ func TestLongTextsAreCut(t *testing.T) {
 				}
 			}
 		}
-		tell.Reason = strings.Repeat("x", 900<<10)
-		body, err := wire.EncodeCommand(tell)
-		if err != nil {
-			t.Fatal(err)
-		}
-		proposed, err := json.Marshal(proposal{body})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if answer, err := c.leader().HandlePropose(t.Context(), "b", proposed); err != nil || answer.(proposalAnswer).Outcome != core.Done {
-			t.Errorf("a member that does not cut its texts: %+v, %v", answer, err)
-		}
 		events := 0
 		for _, e := range c.leader().State().History {
 			if e.Kind != core.EventProblem {
@@ -381,7 +364,7 @@ func TestLongTextsAreCut(t *testing.T) {
 				t.Errorf("an event has a text of %d bytes", len(e.Reason))
 			}
 		}
-		if events != 5 {
+		if events != 4 {
 			t.Errorf("%d events", events)
 		}
 	})

@@ -117,11 +117,6 @@ func TestWhenALeaderWithAHangingDiskYields(t *testing.T) {
 		yields  bool
 	}{
 		"the others are fast": {func(*cluster, *member) {}, true},
-		"the others run an older version": {func(c *cluster, _ *member) {
-			for _, m := range c.nodes {
-				m.node.Handle(MethodProbeDisk, nil)
-			}
-		}, true},
 		"it is cut off": {func(c *cluster, leader *member) {
 			time.AfterFunc(100*time.Millisecond, func() { c.isolate(leader.opts.Self, true) })
 		}, true},

@@ -173,7 +173,7 @@ func TestFailedActivation(t *testing.T) {
 // TestStoppedStart: a stop on this node kills the helper, or the container before it answers. The
 // report names the stop as the cause.
 func TestStoppedStart(t *testing.T) {
-	const byGuard = "vacated 5: its lease expired during the start, and the guard stopped it"
+	const byGuard = "vacated 5: " + core.StoppedAtLeaseEnd
 	for name, tt := range map[string]struct {
 		steps int // completed by the helper
 		lease bool

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
@@ -25,7 +26,7 @@ func TestContainedStart(t *testing.T) {
 		time.Sleep(time.Second)
 		cancel()
 		<-ended
-		const vacated = "vacated 5: its lease expired during the start, and the guard stopped it"
+		const vacated = "vacated 5: " + core.StoppedAtLeaseEnd
 		events := b.events()
 		if at := slices.Index(events, vacated); at < 1 || events[at-1] != "stop 5/1" {
 			t.Errorf("events %q: want a stop just before %q", events, vacated)

@@ -76,8 +76,8 @@ func newTestNode(t *testing.T, g core.Grant) *testNode {
 		{Step: helper.StepLease}, {Step: helper.StepMapped, Address: client}, {Step: helper.StepMounted}, {Step: helper.StepStarted},
 	}}
 	b.state = core.State{
-		Cluster: "lab",
-		Nodes:   map[core.NodeName]core.Node{self: {Name: self, BootID: bootID, State: core.NodeOnline}},
+		Cluster: "lab", Level: core.OldestLevel,
+		Nodes: map[core.NodeName]core.Node{self: {Name: self, BootID: bootID, State: core.NodeOnline}},
 		Spec: core.Spec{
 			Nodes: []core.NodeSpec{{Name: self}},
 			Services: []core.ServiceSpec{{

@@ -122,9 +122,9 @@ func TestLastingProblemOfAnyKindIsNotified(t *testing.T) {
 	}
 	setDaemon(false)
 	s.wantAfter(9*time.Minute, "")
-	s.wantAfter(2*time.Minute, "warning keeponed does not work on a node")
+	s.wantAfter(2*time.Minute, "warning demo: keeponed does not work on a node")
 	setDaemon(true)
-	s.wantAfter(11*time.Minute, "warning Resolved: keeponed does not work on a node")
+	s.wantAfter(11*time.Minute, "info demo: Resolved: keeponed does not work on a node")
 }
 
 func TestProblemOfALostNodeNeitherBeginsNorEnds(t *testing.T) {
@@ -138,7 +138,7 @@ func TestProblemOfALostNodeNeitherBeginsNorEnds(t *testing.T) {
 	setState(s, core.NodeDown)
 	s.wantAfter(2*time.Minute, "")
 	setState(s, core.NodeOnline)
-	s.wantAfter(2*time.Minute, "warning A fan has stopped")
+	s.wantAfter(2*time.Minute, "warning demo: A fan has stopped")
 	s.isBroken = false
 	setState(s, core.NodeDown)
 	s.wantAfter(2*time.Minute, "")

@@ -55,7 +55,8 @@ func TestWrongTargetIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := server{&requests.Server{Cluster: requeststest.Fixed{}, Keys: anyKey{}}, fakeTargets{}}
+	founded := core.State{Cluster: "1", Level: core.Level, Services: map[core.ServiceName]core.Service{}}
+	s := server{&requests.Server{Cluster: &requeststest.OneMember{Has: founded}, Keys: anyKey{}}, fakeTargets{}}
 	s.handle()
 	ask := func(method, url string) error {
 		text := strings.NewReplacer(`"…"`, `"geheim"`, `"garage"`, `"attic"`).Replace(string(example)) + "\n[[notify]]\nname = \"phone\"\nurl = \"" + url + "\"\n"

@@ -2,10 +2,8 @@ package drain
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,27 +21,18 @@ func TestDomainsOfANode(t *testing.T) {
 	hangs := errors.New("libvirt hangs")
 	for name, c := range map[string]struct {
 		foreign, ours error
-		isOlder       bool
 		want          string
 	}{
-		"both kinds":       {want: "{[3 7] [dns]} <nil>"},
-		"no libvirt":       {foreign: libvirt.ErrNone, want: "{[] []} <nil>"},
-		"first query":      {foreign: hangs, want: "{[] []} libvirt hangs"},
-		"second query":     {ours: hangs, want: "{[] []} libvirt hangs"},
-		"older node":       {isOlder: true, want: "{[4 9] []} <nil>"},
-		"older node hangs": {isOlder: true, ours: hangs, want: "{[] []} libvirt hangs"},
+		"both kinds":   {want: "{[3 7] [dns]} <nil>"},
+		"no libvirt":   {foreign: libvirt.ErrNone, want: "{[] []} <nil>"},
+		"first query":  {foreign: hangs, want: "{[] []} libvirt hangs"},
+		"second query": {ours: hangs, want: "{[] []} libvirt hangs"},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, _ := newCloud(t, "")
 			s.ListForeign = func(context.Context) ([]string, error) { return []string{"dns"}, c.foreign }
 			s.ListDomains = func(context.Context) (libvirt.Domains, error) { return libvirt.Domains{7: true, 3: false}, c.ours }
-			s.ListVMs = func(context.Context) ([]libvirt.VM, error) { return []libvirt.VM{{ID: 9}, {ID: 4}}, c.ours }
-			s.Call = requeststest.CallItself(func(ctx context.Context, node core.NodeName, body json.RawMessage) (any, error) {
-				if c.isOlder {
-					body = json.RawMessage(strings.Replace(string(body), workAllDomains, "unknown", 1))
-				}
-				return s.ServeHolder(ctx, node, body)
-			})
+			s.Call = requeststest.CallItself(s.ServeHolder)
 			if got := fmt.Sprint(s.allDomains(t.Context(), accesstest.Root, "n3", requeststest.Ignore)); got != c.want {
 				t.Errorf("%s, want %s", got, c.want)
 			}

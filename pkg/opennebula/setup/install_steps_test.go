@@ -130,7 +130,6 @@ func TestSetupEnablesRestarts(t *testing.T) {
 	}{
 		"by default":             {level: core.Level, announced: true},
 		"the hook restarts them": {level: core.Level, byHook: true},
-		"during an upgrade":      {level: 14},
 		"the commit fails":       {level: core.Level, failing: "core.SetRow"},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {

@@ -129,10 +129,9 @@ func TestFaultThatIsNotRecorded(t *testing.T) {
 		stopping bool
 		warnings int
 	}{
-		"it is recorded":    {level: core.Level},
-		"the commit fails":  {level: core.Level, failing: "core.SetRow", warnings: 1},
-		"the daemon stops":  {level: core.Level, failing: "core.SetRow", stopping: true},
-		"during an upgrade": {level: 14},
+		"it is recorded":   {level: core.Level},
+		"the commit fails": {level: core.Level, failing: "core.SetRow", warnings: 1},
+		"the daemon stops": {level: core.Level, failing: "core.SetRow", stopping: true},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := newCloud(t, "")

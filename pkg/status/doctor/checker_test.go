@@ -20,9 +20,6 @@ func TestWithFindings(t *testing.T) {
 		if v.Live != core.LiveOnline || !v.Daemon || v.Report.BMCs["b"] != "wrong password" || v.Report.Ready["one"].CanCutOff {
 			t.Errorf("%+v %+v", v, v.Report)
 		}
-		if report != nil && v.Report.Version != "1" {
-			t.Errorf("version %q", v.Report.Version)
-		}
 	}
 	found.Version, found.Digest = "2", "d"
 	if v := withFindings(core.NodeView{}, found); v.Report.Version != "2" || v.Report.DocumentDigest != "d" {

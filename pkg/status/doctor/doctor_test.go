@@ -13,6 +13,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/status/statustest"
 )
 
 // problems returns the problem of each check, empty if there is none, by node and name of the check.
@@ -231,7 +233,7 @@ func TestDoctorFenceDevices(t *testing.T) {
 	}
 	e.devices("node", "b")
 	e.devices("host", "kvm7")
-	wantProblem(t, "a node", e, "b fence devices", "it is slow: replace it")
+	wantProblem(t, "a node", e, "b fence devices", "it is slow. Replace it")
 	wantProblem(t, "a host", e, "kvm7 fence devices", "an outlet is off")
 }
 
@@ -253,5 +255,21 @@ func TestDoctorGuard(t *testing.T) {
 		if got := e.checks[0]; got.OK != c.ok {
 			t.Errorf("silent for %s with suspect = %s: %+v", c.silent, c.suspect, got)
 		}
+	}
+}
+
+// A problem of a kind without a check of its own is a note, so that doctor hides nothing that the status shows.
+func TestDoctorNotesOtherProblems(t *testing.T) {
+	kind := &status.Kind{ID: "fan", Rank: status.RankMinor}
+	snapshot := statustest.Healthy()
+	e := examination{state: snapshot.State, facts: snapshot.Facts}
+	e.takeStatus([]status.Feature{{Problems: func(_ api.Snapshot, _ status.Status, list *status.Problems) {
+		list.Add(status.Finding{Kind: kind, Subject: status.AboutNode("a"), Title: status.Its("fan has stopped"), Steps: []string{"replace it"}})
+		list.Add(status.Finding{Kind: status.KindBMC, Subject: status.AboutNode("a"), Title: status.Its("BMC fails")})
+	}}}, api.Ceph{})
+	e.otherProblems()
+	want := api.Check{Node: "a", What: kind.ID + "/a", OK: true, Note: true, Text: "its fan has stopped. Replace it"}
+	if len(e.checks) != 1 || e.checks[0] != want {
+		t.Errorf("got %+v", e.checks)
 	}
 }

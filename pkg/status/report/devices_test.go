@@ -2,7 +2,6 @@ package report
 
 import (
 	"bytes"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -22,7 +21,11 @@ func TestWarningOfAFenceDeviceIsShown(t *testing.T) {
 		if err := FenceCheckText(&check, status.NewFenceCheck(api.FenceCheck{Look: snapshot}, nil), terminal.Style{}); err != nil {
 			t.Fatal(err)
 		}
-		for what, text := range map[string]string{"fence check": check.String(), "status": fmt.Sprint(status.NewStatus(snapshot, nil).Problems)} {
+		var problems string
+		for _, p := range status.NewStatus(snapshot, nil).Problems {
+			problems += p.Text + "\n"
+		}
+		for what, text := range map[string]string{"fence check": check.String(), "status": problems} {
 			if strings.Count(text, "sluggish") != 1 {
 				t.Errorf("%s does not warn of %s once:\n%s", what, machine, text)
 			}

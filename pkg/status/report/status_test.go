@@ -93,11 +93,11 @@ func TestLinkAddressMismatch(t *testing.T) {
 		up   int
 		says string
 	}{
-		"the document's":         {[]netip.Addr{address("10.0.0.1"), address("10.0.1.1")}, 2, ""},
-		"another":                {[]netip.Addr{address("10.0.0.9"), address("10.0.1.1")}, 1, "it uses 10.0.0.9 on link 1, but the cluster document has 10.0.0.1"},
-		"the other way round":    {[]netip.Addr{address("10.0.1.1"), address("10.0.0.1")}, 0, "it uses 10.0.0.1 on link 2, but the cluster document has 10.0.1.1"},
-		"one is missing":         {[]netip.Addr{address("10.0.0.1")}, 1, "it uses no address on link 2"},
-		"an older one is silent": {nil, 2, ""},
+		"the document's":      {[]netip.Addr{address("10.0.0.1"), address("10.0.1.1")}, 2, ""},
+		"another":             {[]netip.Addr{address("10.0.0.9"), address("10.0.1.1")}, 1, "it uses 10.0.0.9 on link 1, but the cluster document has 10.0.0.1"},
+		"the other way round": {[]netip.Addr{address("10.0.1.1"), address("10.0.0.1")}, 0, "it uses 10.0.0.1 on link 2, but the cluster document has 10.0.1.1"},
+		"one is missing":      {[]netip.Addr{address("10.0.0.1")}, 1, "it uses no address on link 2"},
+		"it reports none":     {nil, 2, ""},
 	} {
 		snapshot := statustest.Healthy()
 		snapshot.Facts.Own = map[core.NodeName]api.Own{"a": {Links: c.uses}}
@@ -269,9 +269,9 @@ func TestBMCNotTried(t *testing.T) {
 	for name, tried := range map[string]map[core.NodeName]string{"not tried": nil, "ready": {"n1": ""}} {
 		snapshot := api.Snapshot{
 			State: core.State{
-				Cluster: "test",
-				Spec:    core.Spec{Cluster: "test", Nodes: []core.NodeSpec{{Name: "n1", BMC: &core.BMCSpec{GUID: "x"}}, {Name: "n2"}}},
-				Nodes:   map[core.NodeName]core.Node{"n1": {Name: "n1", State: core.NodeOnline}, "n2": {Name: "n2", State: core.NodeOnline}},
+				Cluster: "test", Level: core.OldestLevel,
+				Spec:  core.Spec{Cluster: "test", Nodes: []core.NodeSpec{{Name: "n1", BMC: &core.BMCSpec{GUID: "x"}}, {Name: "n2"}}},
+				Nodes: map[core.NodeName]core.Node{"n1": {Name: "n1", State: core.NodeOnline}, "n2": {Name: "n2", State: core.NodeOnline}},
 			},
 			Facts: api.Facts{Self: "n2", Leader: "n2", Quorum: true, View: core.View{Self: "n2", Nodes: map[core.NodeName]core.NodeView{
 				"n1": {Live: core.LiveOnline, Daemon: true},

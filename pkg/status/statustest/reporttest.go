@@ -49,7 +49,7 @@ func Healthy() api.Snapshot {
 	}
 	return api.Snapshot{
 		State: core.State{
-			Cluster: "demo-1", Document: core.Document{Digest: "d1", Version: 3},
+			Cluster: "demo-1", Level: core.OldestLevel, Document: core.Document{Digest: "d1", Version: 3},
 			Spec: core.Spec{
 				Cluster: "demo", Manager: core.ManagerKeepone, Timing: core.Timing{Suspect: time.Second},
 				Fencing: core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofStorage}},

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -175,7 +176,7 @@ func (c scene) view(t testing.TB, q Query) View {
 	t.Helper()
 	v := view(t, c.Snapshot, web.RoleOperate)
 	v.Query = q
-	v.SetCloud(Cloud{Readings: []Reading{{Service: "one", Report: c.report, At: now.Add(-2 * time.Second)}}}, c.Snapshot)
+	v.SetCloud(Cloud{Readings: []Reading{{Service: "one", Report: c.currentReport(), At: now.Add(-2 * time.Second)}}}, c.Snapshot)
 	v.Ceph = &CephHealth{At: now, Status: "HEALTH_OK"}
 	v.CephDaemons = map[string]CephDaemons{"n1": {1, 2}, "n2": {1, 2}, "n3": {1, 2}}
 	ago := func(d time.Duration) string { return now.Add(-d).Format(time.RFC3339) }
@@ -185,4 +186,11 @@ func (c scene) view(t testing.TB, q Query) View {
 		Backups:   []volume.Backup{{Time: ago(29 * time.Hour), Full: true, Bytes: 21 << 30}, {Time: ago(5 * time.Hour), Bytes: 300 << 20}},
 	}}
 	return v
+}
+
+// currentReport returns the report as a reading of the scene's state, unless the scene has given it another basis.
+func (c scene) currentReport() opennebula.ProtectionReport {
+	report := c.report
+	report.Basis = cmp.Or(report.Basis, opennebula.ProtectionBasis(&c.State, "one"))
+	return report
 }

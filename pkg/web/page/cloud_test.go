@@ -124,7 +124,7 @@ func TestOldReadingIsMarkedAndPredictsNothing(t *testing.T) {
 		"the front-end starts":  func(c *scene, _ *Reading) { c.State.Services["one"].Grant.Phase = core.PhaseStarting },
 	} {
 		c := cloud(t)
-		reading := Reading{Service: "one", Report: c.report, At: now}
+		reading := Reading{Service: "one", Report: c.currentReport(), At: now}
 		change(&c, &reading)
 		v := c.view(t, Query{})
 		v.SetCloud(Cloud{Readings: []Reading{reading}}, c.Snapshot)

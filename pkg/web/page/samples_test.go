@@ -35,7 +35,7 @@ func happened(id uint64, ago time.Duration, e core.Event) core.Event {
 func cluster(nodes, services int) api.Snapshot {
 	s := api.Snapshot{
 		State: core.State{
-			Cluster: "cloud-1", Now: at(0), NextID: 1000, Document: core.Document{Digest: "d1", Version: 3},
+			Cluster: "cloud-1", Level: core.OldestLevel, Now: at(0), NextID: 1000, Document: core.Document{Digest: "d1", Version: 3},
 			Spec: core.Spec{
 				Cluster: "cloud", Manager: core.ManagerKeepone,
 				Timing: core.Timing{

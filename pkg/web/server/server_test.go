@@ -81,7 +81,7 @@ func (d *fakeDaemon) Call(_ context.Context, secret, method string, request any,
 	case api.MethodSnapshot:
 		reply = api.Snapshot{
 			State: core.State{
-				Cluster: "c1", Spec: core.Spec{
+				Cluster: "c1", Level: core.OldestLevel, Spec: core.Spec{
 					Cluster: "garage", Nodes: []core.NodeSpec{{Name: "n1"}, {Name: "n2"}}, Services: []core.ServiceSpec{{Name: "one"}},
 					Hosts: []core.HostSpec{{Name: "h1", BMC: &core.BMCSpec{}}},
 				},

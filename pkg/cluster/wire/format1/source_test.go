@@ -138,7 +138,7 @@ func TestTableFits(t *testing.T) {
 	}
 }
 
-// TestPageNamesExist: each `package.Name` in docs/dev/formats.md is a function or type of that package.
+// TestPageNamesExist: each `package.Name` in docs/dev/formats.md is declared in that package.
 func TestPageNamesExist(t *testing.T) {
 	exists := map[string]bool{}
 	inspect(t, func(_, pkg string, n ast.Node) {
@@ -147,6 +147,8 @@ func TestPageNamesExist(t *testing.T) {
 			exists[pkg+"."+n.Name.Name] = true
 		case *ast.TypeSpec:
 			exists[pkg+"."+n.Name.Name] = true
+		case *ast.ValueSpec:
+			exists[pkg+"."+n.Names[0].Name] = true
 		}
 	})
 	page, err := os.ReadFile(root + "docs/dev/formats.md")
