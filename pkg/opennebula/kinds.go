@@ -28,7 +28,7 @@ var (
 	})
 	KindRepair = status.Declare(status.Kind{
 		ID: "repair", Title: "OpenNebula needs a repair", Rank: status.RankAtRisk,
-		Notified: status.ByEvents, AllowsPlannedWork: true,
+		AllowsPlannedWork: true,
 	})
 	kindFailedUnit = status.Declare(status.Kind{
 		ID: "unit", Title: "A unit of the front-end has failed", Rank: status.RankServiceDown,

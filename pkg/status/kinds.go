@@ -44,7 +44,7 @@ var (
 	})
 	kindCache = Declare(Kind{
 		ID: "cache", Title: "A volume is used without its cache", Rank: RankMinor,
-		Notified: ByEvents, HasCheck: true,
+		HasCheck: true,
 	})
 )
 

@@ -26,21 +26,23 @@ var causesOfGaps = map[whatif.ObstacleKind][]*Kind{
 // addUnexplainedGaps adds a problem for each gap whose cause is not listed yet.
 func (l *Problems) addUnexplainedGaps(s Status) {
 	t, listed := s.Tolerance, l.findings
-	isAway := func(n Node) bool {
-		return n.Standby || n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
-	}
-	switch {
-	case s.Maintenance != nil || slices.ContainsFunc(s.Nodes, isAway): // planned work and a lost machine have their own notifications
-		l.CannotTell(KindTolerance, kindCandidates)
-	case t.Unknown != "" && len(t.Gaps) == 0:
-		l.CannotTell(KindTolerance)
-	}
 	for _, gap := range t.Gaps {
 		causes, needsProblem := causesOfGaps[whatif.ObstacleKind(gap.Kind)]
 		isExplained := slices.ContainsFunc(listed, func(f Finding) bool { return slices.Contains(causes, f.Kind) })
 		if needsProblem && !isExplained {
 			l.Add(t.finding(gap))
 		}
+	}
+	isAway := func(n Node) bool {
+		return n.Standby || n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
+	}
+	hasMachines := func(gap Gap) bool { return len(gap.Machines) > 0 }
+	isReported := len(l.findings) > len(listed)
+	switch {
+	case s.Maintenance != nil || slices.ContainsFunc(s.Nodes, isAway): // planned work and a lost machine have their own notifications
+		l.CannotTell(KindTolerance, kindCandidates)
+	case !isReported && (t.Unknown != "" || slices.ContainsFunc(t.Gaps, hasMachines)): // a gap that is explained is not over
+		l.CannotTell(KindTolerance)
 	}
 }
 

@@ -120,3 +120,12 @@ func TestVotersThatDoNotReachEachOtherAreNoQuorum(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise a second fault would be notified as the end of the first.
+func TestGapThatIsExplainedIsNotOver(t *testing.T) {
+	snapshot := statustest.Healthy()
+	withoutWitness(&snapshot)
+	if status.NewStatus(snapshot, nil).CanTell(status.KindTolerance, "") {
+		t.Error("an earlier notification about the tolerance would end")
+	}
+}
