@@ -31,9 +31,9 @@ const (
 	vmsTimeout = 4 * time.Second
 	// vmsEvery is the interval between two checks of the VMs that have to leave a node.
 	vmsEvery = 2 * time.Second
-	// stuckVMs is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
+	// stuckTimeout is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
 	// of OpenNebula 7: for so long its scheduler moves no VM if one migration has failed.
-	stuckVMs = 7 * time.Minute
+	stuckTimeout = 7 * time.Minute
 	// reachTimeout is how long the front-end may be away while VMs are migrated, for example because it
 	// fails over.
 	reachTimeout = 2 * time.Minute
@@ -266,7 +266,7 @@ func (e *evacuation) follow(ctx context.Context, leaving []leavingVM, limit time
 	for round := 0; ; round++ {
 		now := clock.Now(ctx)
 		// A call that continues an earlier one gets its own time, in case the operator has removed the obstacle.
-		stalled := now.Sub(e.progress) > stuckVMs && now.Sub(began) > stuckVMs
+		stalled := now.Sub(e.progress) > stuckTimeout && now.Sub(began) > stuckTimeout
 		switch {
 		case len(leaving) == 0:
 			return opennebula.VMsMoved{Moved: all}, nil

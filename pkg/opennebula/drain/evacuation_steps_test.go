@@ -239,27 +239,27 @@ func TestInterruptedEvacuationSaysThatVMsStillMove(t *testing.T) {
 	})
 }
 
-// TestEvacuationWaitsWhileVMsMove: it gives up stuckVMs after the last progress, and not before its own start.
+// TestEvacuationWaitsWhileVMsMove: it gives up stuckTimeout after the last progress, and not before its own start.
 func TestEvacuationWaitsWhileVMsMove(t *testing.T) {
 	const progressAt = 3 * time.Minute
 	for name, c := range map[string]struct {
 		change func(*Server, *accesstest.Oned)
 		takes  time.Duration
 	}{
-		"nothing moves": {func(*Server, *accesstest.Oned) {}, stuckVMs},
+		"nothing moves": {func(*Server, *accesstest.Oned) {}, stuckTimeout},
 		"one VM leaves": {func(_ *Server, o *accesstest.Oned) {
 			vm := o.Add(3, accesstest.LCMBoot)
 			vm.At, vm.Then = time.Now().Add(progressAt), func() { vm.State = oned.StatePoweroff }
-		}, progressAt + stuckVMs},
+		}, progressAt + stuckTimeout},
 		"a migration runs, and then fails": {func(_ *Server, o *accesstest.Oned) {
 			vm := o.Add(3, accesstest.LCMMigrate)
 			vm.At, vm.Then = time.Now().Add(progressAt), func() { vm.LCM = accesstest.LCMMigrateFailure }
-		}, progressAt + stuckVMs},
+		}, progressAt + stuckTimeout},
 		"the operator repeats a drain that was stuck": {func(s *Server, _ *accesstest.Oned) {
 			earlier := newEvacuation(s).evacuationRecord
 			earlier.progress = time.Now().Add(-time.Hour)
 			s.evacuations.keep(evacuationKey{"one", "n3"}, earlier, time.Now())
-		}, stuckVMs},
+		}, stuckTimeout},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
@@ -343,7 +343,7 @@ func TestRemovedMessageDoesNotHideAStuckVM(t *testing.T) {
 		e.live[vm.ID] = liveImpossible
 		e.noteOldMessage(t.Context(), vm.ID)
 		cloud.Change(func() { vm.Failure = "" })
-		time.Sleep(stuckVMs + time.Second)
+		time.Sleep(stuckTimeout + time.Second)
 		if got := e.whyStuck(t.Context(), accesstest.Must(e.listVMs(t.Context()))[0]); !strings.Contains(got, "scheduler has not moved it") {
 			t.Errorf("%q", got)
 		}
@@ -357,7 +357,7 @@ func TestEachMigrationGetsItsOwnTime(t *testing.T) {
 		resting, moving := leavingVM{VM: oned.VM{ID: 1}}, leavingVM{VM: oned.VM{ID: 1}, moving: true}
 		for _, seen := range []leavingVM{moving, resting} {
 			e.noteMigrations([]leavingVM{seen}, time.Now())
-			time.Sleep(stuckVMs)
+			time.Sleep(stuckTimeout)
 		}
 		e.noteMigrations([]leavingVM{moving}, time.Now())
 		if got := e.whyStuck(t.Context(), moving); got != "" {

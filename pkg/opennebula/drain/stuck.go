@@ -143,7 +143,7 @@ func (e *evacuation) whyStuck(ctx context.Context, g leavingVM) string {
 		return fmt.Sprintf("it is locked (%s), so OpenNebula refuses to migrate it. Run `onevm unlock %d`, and lock it again after the migration", g.Lock, g.ID)
 	case g.moving:
 		since, seen := e.migrating[g.ID]
-		if seen && clock.Since(ctx, since) > stuckVMs {
+		if seen && clock.Since(ctx, since) > stuckTimeout {
 			return "its migration has not finished. `keepone opennebula reconcile` shows whether it was interrupted"
 		}
 		return ""
@@ -163,7 +163,7 @@ func (e *evacuation) whyStuck(ctx context.Context, g leavingVM) string {
 		return ""
 	case d.Message != "" && hasFailed, d.Message != "" && noted && d.Message != old:
 		return d.Message
-	case stalled <= stuckVMs && !hasFailed:
+	case stalled <= stuckTimeout && !hasFailed:
 		return ""
 	case g.LCM == oned.LCMRunning && e.live[g.ID] == liveDue && !g.Resched:
 		return "keepone could not read the hosts and VDCs of OpenNebula. Its log on the front-end's node has the error"

@@ -52,7 +52,7 @@ func TestOnlyAStuckVMHasAReason(t *testing.T) {
 		cloud.Hosts[1].State = oned.HostDisabled // so the scheduler moves nothing
 		vm := cloud.Add(3, 3)
 		vm.Failure = "an hour ago: a snapshot has failed"
-		for began := time.Now(); time.Since(began) < stuckVMs-2*round; {
+		for began := time.Now(); time.Since(began) < stuckTimeout-2*round; {
 			if left := drainFor(t, s, round); left[0].Reason != "" {
 				t.Fatalf("after %s: %q", time.Since(began), left[0].Reason)
 			}
@@ -84,7 +84,7 @@ func TestReasonsOfVMsThatDoNotRun(t *testing.T) {
 		if left[0].Reason != "" || left[1].Reason != "" || left[2].Reason != "no such bridge" {
 			t.Errorf("after a minute: %+v", left)
 		}
-		left = drainFor(t, s, stuckVMs)
+		left = drainFor(t, s, stuckTimeout)
 		if !strings.HasPrefix(left[0].Reason, "its migration has not finished") {
 			t.Errorf("a migration that hangs: %+v", left[0])
 		}
