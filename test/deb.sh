@@ -55,7 +55,7 @@ done
 for page in CHANGELOG.md about.md $(cd docs && find . -type f); do
 	[ -f "$root/usr/share/doc/keepone/$page" ] || fail "the manual in the package lacks $page"
 done
-for path in $(grep -rohE --exclude='*_test.go' --exclude='*.sh' --exclude-dir=testdata '/usr/share/doc/keepone/[a-z/-]+\.(md|toml|json|txt)(\.gz)?' cmd internal pkg packaging | sort -u); do
+for path in $(grep -rohE --exclude='*_test.go' --exclude='*.sh' --exclude-dir=testdata '/usr/share/doc/keepone/[a-z/-]+\.(md|toml|json|txt)(\.gz)?' cmd pkg packaging | sort -u); do
 	[ -f "$root$path" ] || fail "a message or manual page names $path, which is not in the package"
 done
 within getent group keepone >/dev/null || fail "there is no group keepone"

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.." || exit
 . test/prepare.sh
 
 # The lines are "./PACKAGE TEST".
-tests=$(grep -rlE --include='*_test.go' '^//go:build (lab|cgo|cgo && lab)$' pkg internal cmd test/mutants |
+tests=$(grep -rlE --include='*_test.go' '^//go:build (lab|cgo|cgo && lab)$' pkg cmd test/mutants |
 	xargs -r grep -HoE '^func Test\w+\(t ' | sed -E 's|^(.*)/[^/]*:func (\w+).*|./\1 \2|' | sort |
 	awk -v wanted=" $* " '
 		NR == FNR { if ($1 !~ /^#/) class[$2] = $1; next }
