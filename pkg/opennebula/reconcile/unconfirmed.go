@@ -59,6 +59,10 @@ func (f Comparison) Confirm(earlier opennebula.Unconfirmed) opennebula.Unconfirm
 // ranAtTurn reports whether the state of the volume has a VM as active. OpenNebula's monitoring may have set it to
 // POWEROFF before the comparison.
 func (f Comparison) ranAtTurn(d oned.Details) bool {
+	// I3: a migration that was ordered before the comparison gives the VM a new record, although its driver reaches no host.
+	if f.TurnedBack.Pending() && d.State == oned.StateActive {
+		return true
+	}
 	if !vmstate.IsOlderThan(d, f.turned()) {
 		return false
 	}

@@ -98,12 +98,16 @@ func TestConfirm(t *testing.T) {
 		"it stopped after the comparison": {
 			together(poweredOff(oned.ActionMonitor, time.Minute), func(f *Comparison) { f.TurnedBack.Compared = true }), confirmed, notFound,
 		},
-		"a user has powered it off": {poweredOff(oned.ActionPoweroff, time.Minute), confirmed, confirmed},
-		"it was undeployed":         {func(f *Comparison) { f.edit(func(d *oned.Details) { d.State = 9 }) }, confirmed, confirmed},
-		"it is to stay off":         {func(f *Comparison) { f.edit(func(d *oned.Details) { d.Needs.NoRestart = true }) }, confirmed, confirmed},
-		"it was terminated":         {func(f *Comparison) { f.VMs = nil }, confirmed, confirmed},
-		"it was created since":      {func(f *Comparison) { f.VMs[0].Created = at(-time.Minute) }, confirmed, notFound},
-		"it was placed since":       {func(f *Comparison) { f.Details[12].Placements[0].Run = at(-time.Minute) }, confirmed, notFound},
+		"a user has powered it off":             {poweredOff(oned.ActionPoweroff, time.Minute), confirmed, confirmed},
+		"it was undeployed":                     {func(f *Comparison) { f.edit(func(d *oned.Details) { d.State = 9 }) }, confirmed, confirmed},
+		"it is to stay off":                     {func(f *Comparison) { f.edit(func(d *oned.Details) { d.Needs.NoRestart = true }) }, confirmed, confirmed},
+		"it was terminated":                     {func(f *Comparison) { f.VMs = nil }, confirmed, confirmed},
+		"it was created since":                  {func(f *Comparison) { f.VMs[0].Created = at(-time.Minute) }, confirmed, notFound},
+		"it got a record before the comparison": {func(f *Comparison) { f.Details[12].Placements[0].Run = at(-time.Minute) }, notFound, notFound},
+		"it was placed after the comparison": {func(f *Comparison) {
+			f.Details[12].Placements[0].Run = at(-time.Minute)
+			f.TurnedBack.Compared = true
+		}, confirmed, notFound},
 	} {
 		f := afterRollback()
 		c.change(&f)
