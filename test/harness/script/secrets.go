@@ -244,8 +244,8 @@ func newPassword(ctx context.Context, c *harness.Cluster) error {
 	return refusedLogin(ctx, c)
 }
 
-// refusedLogin puts a wrong password for the front-end into the document. The front-end answers, so
-// nothing is restarted.
+// refusedLogin puts a wrong password for the front-end into the document. keepone then uses the login from the
+// container, so the probe passes and nothing is restarted.
 func refusedLogin(ctx context.Context, c *harness.Cluster) error {
 	seat := c.AnyUp()
 	holder, epoch, err := c.Holder(ctx, seat)
@@ -257,10 +257,10 @@ func refusedLogin(ctx context.Context, c *harness.Cluster) error {
 		if err := errors.Join(err, harness.Contains("secret set", out, []string{"The next probe uses the new password."}), harness.Pass(ctx, 3*time.Second)); err != nil {
 			return err
 		}
-	}
-	log, err := os.ReadFile(holder.LogPath(lab.Daemon))
-	if err := errors.Join(err, harness.Contains("the holder's log", string(log), []string{"refuses the password in the cluster document for oneadmin"})); err != nil {
-		return err
+		status, _ := c.Keepone(ctx, seat, "status") // its exit code also reports other problems
+		if !strings.Contains(status, "running") || strings.Contains(status, "probe/"+harness.Service) {
+			return fmt.Errorf("the probe fails, although the container's login works:\n%s", status)
+		}
 	}
 	events, err := c.History(ctx, seat)
 	for _, e := range events {
