@@ -28,7 +28,7 @@ type AddOutage struct {
 	Epoch   Epoch    // of the grant there
 	Reason  string
 	Phases  Phases      // Detect is the time without a grant
-	Facts   *EventFacts `json:",omitempty"` // see ForLevel
+	Facts   *EventFacts `json:",omitempty"` // see WithFacts
 }
 
 // Kind implements Command.

@@ -14,7 +14,7 @@ type AddEvent struct {
 	Service   ServiceName
 	Node      NodeName
 	Reason    string
-	Facts     *EventFacts `json:",omitempty"` // see ForLevel
+	Facts     *EventFacts `json:",omitempty"` // see WithFacts
 }
 
 // Kind implements Command.

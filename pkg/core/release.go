@@ -15,7 +15,7 @@ type Release struct {
 	AvoidNode bool // avoid this node for one restart window
 	// To is the node that should get the service next. The event shows it.
 	To    NodeName    `json:",omitempty"`
-	Facts *EventFacts `json:",omitempty"` // see ForLevel
+	Facts *EventFacts `json:",omitempty"` // see WithFacts
 }
 
 // Kind implements Command.

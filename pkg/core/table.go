@@ -122,7 +122,7 @@ type SetRow struct {
 	Node      NodeName    `json:",omitempty"`
 	Proof     ProofKind   `json:",omitempty"`
 	Phases    *Phases     `json:",omitempty"`
-	Facts     *EventFacts `json:",omitempty"` // see ForLevel
+	Facts     *EventFacts `json:",omitempty"` // see WithFacts
 }
 
 // Kind implements Command.
