@@ -59,14 +59,12 @@ func (f Comparison) Confirm(earlier opennebula.Unconfirmed) opennebula.Unconfirm
 // ranAtTurn reports whether the state of the volume has a VM as active. OpenNebula's monitoring may have set it to
 // POWEROFF before the comparison.
 func (f Comparison) ranAtTurn(d oned.Details) bool {
+	isActive := d.State == oned.StateActive
 	// I3: a migration that was ordered before the comparison gives the VM a new record, although its driver reaches no host.
-	if f.TurnedBack.Pending() && d.State == oned.StateActive {
-		return true
+	if f.TurnedBack.Pending() {
+		return isActive || d.Last().RunEnd.After(f.turned())
 	}
-	if !vmstate.IsOlderThan(d, f.turned()) {
-		return false
-	}
-	return d.State == oned.StateActive || (f.TurnedBack.Pending() && d.Last().RunEnd.After(f.turned()))
+	return isActive && vmstate.IsOlderThan(d, f.turned())
 }
 
 // doubt is why a VM is not confirmed.

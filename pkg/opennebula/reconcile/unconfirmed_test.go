@@ -104,6 +104,9 @@ func TestConfirm(t *testing.T) {
 		"it was terminated":                     {func(f *Comparison) { f.VMs = nil }, confirmed, confirmed},
 		"it was created since":                  {func(f *Comparison) { f.VMs[0].Created = at(-time.Minute) }, confirmed, notFound},
 		"it got a record before the comparison": {func(f *Comparison) { f.Details[12].Placements[0].Run = at(-time.Minute) }, notFound, notFound},
+		"it got a record, and was missed": {together(poweredOff(oned.ActionMonitor, time.Minute), func(f *Comparison) {
+			f.Details[12].Placements[0].Run = at(-2 * time.Minute)
+		}), notFound, notFound},
 		"it was placed after the comparison": {func(f *Comparison) {
 			f.Details[12].Placements[0].Run = at(-time.Minute)
 			f.TurnedBack.Compared = true
