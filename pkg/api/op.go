@@ -195,6 +195,8 @@ type Check struct {
 	Text string // result; if not OK, also what to do
 	// Note means that the check is OK, but an operator should read its text.
 	Note bool `json:",omitempty"`
+	// Problem is the ID of the status card whose problem the check reports, if any. Doctor adds no note for that card.
+	Problem string `json:",omitempty"`
 	// Needs is set for a check that can't pass until a new cluster is complete.
 	Needs Prerequisite `json:",omitempty"`
 }

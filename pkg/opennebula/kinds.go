@@ -11,7 +11,7 @@ var (
 	// KindUnprotected has events from the holder, which knows the VMs that it has reported before.
 	KindUnprotected = status.Declare(status.Kind{
 		ID: "unprotected", Title: "VMs are not protected", Rank: status.RankAtRisk,
-		Notified: status.ByEvents, AllowsPlannedWork: true, HasCheck: true,
+		Notified: status.ByEvents, AllowsPlannedWork: true,
 	})
 	// kindCrashed waits for longer than a restart takes, because the holder reports a restart itself.
 	kindCrashed = status.Declare(status.Kind{
@@ -20,11 +20,11 @@ var (
 	})
 	KindDriver = status.Declare(status.Kind{
 		ID: "driver", Title: "A driver of OpenNebula can't start", Rank: status.RankAtRisk,
-		Notified: status.ByEvents, HasCheck: true,
+		Notified: status.ByEvents,
 	})
 	KindMonitoring = status.Declare(status.Kind{
 		ID: "monitoring", Title: "OpenNebula does not monitor all hosts", Rank: status.RankAtRisk,
-		Notified: status.ByEvents, HasCheck: true,
+		Notified: status.ByEvents,
 	})
 	KindRepair = status.Declare(status.Kind{
 		ID: "repair", Title: "OpenNebula needs a repair", Rank: status.RankAtRisk,

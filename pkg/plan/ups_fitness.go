@@ -24,7 +24,7 @@ const (
 type UPSFindingKind string
 
 func declareUPSKind(id, title string) UPSFindingKind {
-	status.Declare(status.Kind{ID: id, Title: title, Rank: status.RankMinor, AllowsPlannedWork: true, HasCheck: true})
+	status.Declare(status.Kind{ID: id, Title: title, Rank: status.RankMinor, AllowsPlannedWork: true})
 	return UPSFindingKind(id)
 }
 
@@ -67,6 +67,14 @@ func newUPSFinding(kind UPSFindingKind, ups string, severity core.Severity, part
 		parts.Rank = status.RankNotice
 	}
 	return UPSFinding{Kind: kind, UPS: ups, Severity: severity, Text: parts.Text(), Next: parts.Next(), parts: &parts}
+}
+
+// Check returns the finding as a line of `keepone doctor`.
+func (f UPSFinding) Check() api.Check {
+	if f.Severity == core.SeverityInfo {
+		return f.parts.Note("UPS")
+	}
+	return f.parts.Check("UPS")
 }
 
 // UPSFindings returns the findings for the checks of the nodes, the warnings first.

@@ -6,8 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// certificateWarning is how long before its expiry a certificate is reported. `keepone doctor` warns at the same
-// time.
+// certificateWarning is how long before its expiry a certificate is reported.
 const certificateWarning = 90 * 24 * time.Hour
 
 // certificateEnds returns the expiry time of the node's certificate as RFC 3339, or "" if the node has not reported
@@ -28,7 +27,7 @@ func (b builder) certificateProblems(node Node) []Finding {
 		return nil
 	}
 	return []Finding{{
-		Kind: kindCertificate, Subject: AboutNode(node.Name), Variant: "node",
+		Kind: KindCertificate, Subject: AboutNode(node.Name), Variant: "node",
 		Title:  Its("certificate %s", text),
 		Effect: "The node continues to work after that",
 		Steps: []string{"renew it on a quiet day: drain " + node.Name + ", then let it join again. " +
@@ -41,7 +40,7 @@ func (b builder) caProblems() []Finding {
 	for _, node := range b.state.NodeNames() {
 		if text := b.certificateEndText(b.facts.Own[node].Certificate.CA); text != "" {
 			return []Finding{{
-				Kind: kindCertificate, Subject: AboutCluster(),
+				Kind: KindCertificate, Subject: AboutCluster(),
 				Title:  Fact("the certificate of its CA %s", text),
 				Effect: "The members continue to work after that, but no node can join or be replaced",
 				Steps:  []string{"plan a new cluster: that is the only way to get a new CA. The volumes in Ceph can move to it"},

@@ -4,7 +4,8 @@
 //	status.go, state.go  the nodes and services
 //	tolerance.go         whether the cluster can lose a machine
 //	*problems.go         the problems, as findings
-//	feature.go, alert.go what a feature can add
+//	kind.go, finding.go  how a problem is declared, and what a check reports
+//	feature.go           what a feature can add
 //	card.go, causes.go   the problems grouped by cause
 //
 // Below it:

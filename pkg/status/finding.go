@@ -73,11 +73,19 @@ func (f Finding) Advice() string { return Sentences(f.Text(), terminal.Capitaliz
 
 // Check returns the finding as a failed check of `keepone doctor`.
 func (f Finding) Check(what string) api.Check {
-	check := api.Check{What: what, Text: f.Advice()}
+	check := api.Check{What: what, Text: f.Advice(), Problem: f.CardID()}
 	if f.Subject.Kind == SubjectNode || f.Subject.Kind == SubjectHost {
 		check.Node = core.NodeName(f.Subject.Name)
 	}
 	return check
+}
+
+// Note returns the finding as a note of `keepone doctor`, which fails no check.
+func (f Finding) Note(what string) api.Check {
+	note := f.Check(what)
+	note.OK = true
+	note.Note = true
+	return note
 }
 
 // text returns the title followed by the cause, the effect and the evidence.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -123,7 +124,7 @@ func (b builder) deviceProblems(machine Subject) []Finding {
 	if spec == nil || spec.BMC == nil {
 		return nil
 	}
-	list := deviceFindings(&b.state, b.facts.View, machine, b.bmcRepair(name))
+	list := b.deviceFindings(machine)
 	for i, d := range spec.BMC.Devices {
 		if !d.Tested && i != spec.BMC.IdentifiedDevice() {
 			return append(list, Finding{
@@ -139,18 +140,18 @@ func (b builder) deviceProblems(machine Subject) []Finding {
 	return list
 }
 
-// DeviceFindings returns what the checks of the nodes have found about fence devices that can be used: a device that
-// fails while another one works, and reasons why a power-off or its proof may fail. table is "node" or "host".
-func DeviceFindings(state *core.State, view core.View, table string, name core.NodeName) []Finding {
-	return deviceFindings(state, view, Subject{SubjectKind(table), string(name)}, "")
+// DeviceFindings returns the problems of the fence devices of a node or host that can be used, for `keepone doctor`.
+func DeviceFindings(snapshot api.Snapshot, machine Subject) []Finding {
+	return builder{state: snapshot.State, facts: snapshot.Facts}.deviceFindings(machine)
 }
 
-// deviceFindings is DeviceFindings with the step that repairs a failing device, if that is known.
-func deviceFindings(state *core.State, view core.View, machine Subject, repair string) []Finding {
+// deviceFindings returns what the checks of the nodes have found about fence devices that can be used: a device that
+// fails while another one works, and reasons why a power-off or its proof may fail.
+func (b builder) deviceFindings(machine Subject) []Finding {
 	var degraded, warned []Finding
 	name := core.NodeName(machine.Name)
-	for _, by := range state.NodeNames() {
-		r := view.Nodes[by].Report
+	for _, by := range b.state.NodeNames() {
+		r := b.facts.View.Nodes[by].Report
 		if r == nil || r.BMCs[name] != "" {
 			continue
 		}
@@ -160,7 +161,7 @@ func deviceFindings(state *core.State, view core.View, machine Subject, repair s
 				Kind: KindBMC, Subject: machine,
 				Title: Its("fence devices do not all work"),
 				Cause: fmt.Sprintf("%s says: %s", by, found.Degraded),
-				Steps: []string{cmp.Or(repair, "repair that device") + ". Until then keepone uses the others"},
+				Steps: []string{cmp.Or(b.bmcRepair(name), "repair that device") + ". Until then keepone uses the others"},
 			})
 		}
 		if found.Warning.Text != "" && warned == nil {

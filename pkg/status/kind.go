@@ -32,8 +32,6 @@ type Kind struct {
 	// AllowsPlannedWork means that work such as a roll does not cause the problem, and is no more dangerous with it, or
 	// that the work has its own check for it.
 	AllowsPlannedWork bool
-	// HasCheck means that a check of `keepone doctor` covers the problem. Doctor lists the other kinds as notes.
-	HasCheck bool
 }
 
 // Notified says how operators are notified of a kind of problem.
@@ -58,7 +56,8 @@ var declared = map[string]*Kind{}
 // Declare returns the kind for a variable at the level of a package. It panics if the declaration is incomplete, or if
 // its ID is taken.
 func Declare(k Kind) *Kind {
-	if k.ID == "" || k.Title == "" || k.Rank == 0 || declared[k.ID] != nil {
+	isComplete := k.ID != "" && k.Title != "" && k.Rank != 0
+	if !isComplete || declared[k.ID] != nil {
 		panic("declare the kind of problem " + k.ID + ": it needs a title, a rank and an ID of its own")
 	}
 	k.After = cmp.Or(k.After, defaultAfter)

@@ -36,29 +36,15 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 		at = RankMinor
 	}
 	if b.state.NeedsHuman(name) != "" {
-		list.AddAs(at, b.noBMCProblem(node))
+		list.AddAs(at, NoBMC(&b.state, name))
 	}
 	if node.BMC != "ready" && node.BMC != "none" && node.BMC != NotTried {
-		list.AddAs(at, bmcProblem(AboutNode(name), node.BMC, b.bmcRepair(name), "a failover from "+node.Name+" may take longer or need you"))
+		list.AddAs(at, b.unusableBMC(name, node.BMC))
 	}
 }
 
-// noBMCProblem returns the finding for a node that Pacemaker can't fence without an operator.
-func (b builder) noBMCProblem(node Node) Finding {
-	f := Finding{
-		Kind: kindFencing, Subject: AboutNode(node.Name),
-		Title: It("has no BMC"),
-		Cause: "if it is lost, Pacemaker starts nothing until an operator confirms that it is off",
-		Steps: []string{"add a BMC. Or set client_scope = true under [pacemaker] if the node runs only keepone's resources"},
-	}
-	if service := b.state.ServiceWritingOutside(core.NodeName(node.Name)); service != "" {
-		f.Steps = []string{fmt.Sprintf("add a BMC. client_scope is not enough for %s, which also writes to %s", service, b.state.OutsideWrites(service))}
-	}
-	if core.NodeState(node.State) != core.NodeOnline {
-		f.NeedsConfirmation = true
-		f.Steps = []string{"make sure that it is off", "Only then: " + confirmCommand(node.Name) + ", and `stonith_admin --confirm " + node.Name + "`"}
-	}
-	return f
+func (b builder) unusableBMC(node core.NodeName, reason string) Finding {
+	return bmcProblem(AboutNode(node), reason, b.bmcRepair(node), "a failover from "+string(node)+" may take longer or need you")
 }
 
 // bmcProblem returns the finding for a BMC that no node can use. risk describes the consequence until the repair.
@@ -91,17 +77,9 @@ func (b builder) fencedNode(node Node) Finding {
 // silentNode returns the finding for a node that sends no heartbeats.
 func (b builder) silentNode(node Node) Finding {
 	name := core.NodeName(node.Name)
-	f := Finding{
-		Kind: KindLost, Subject: AboutNode(name),
-		Title: Fact("no heartbeat").For(node.Silent),
-		Steps: []string{"check its power, its links and its console"},
-	}
+	f := NoHeartbeat(name, b.facts.View.Nodes[name])
 	if signs := b.state.SignsOfLife(b.facts.View, name); signs != "" {
-		f.Effect = "Other signs: " + signs
-	}
-	if b.facts.View.Nodes[name].OnlyReports {
-		f.Effect = Sentences(f.Effect, "The reports of its keeponed still arrive")
-		f.Steps = []string{"let its heartbeats through (UDP port 7481 by default)", "Check the guard on it: `systemctl status keepone-guard`"}
+		f.Effect = Sentences("Other signs: "+signs, f.Effect)
 	}
 	if b.onlyStorageCutOff(node) {
 		f.Effect = Sentences(f.Effect, "Its storage is cut off, but it may still have power, and may respond at the addresses of services that have moved")
@@ -124,22 +102,9 @@ func (b builder) powerOffStep(node core.NodeName) string {
 func (b builder) fencingProblems(node Node) []Finding {
 	var list []Finding
 	for _, fencing := range node.Fencing {
-		if fencing.Possible || !fencing.Tried {
-			continue
+		if fencing.Tried && !fencing.Possible {
+			list = append(list, CannotFence(&b.state, core.NodeName(node.Name), core.ServiceName(fencing.Service), fencing.Reason))
 		}
-		f := Finding{
-			Kind: kindFencing, Subject: AboutNode(node.Name),
-			Title: Fact("keepone could not fence it if it ran %s", fencing.Service),
-			Cause: fencing.Reason,
-			Steps: []string{
-				"fix the cause",
-				fmt.Sprintf("If %s is lost before that, %s starts on another node only after %s", node.Name, fencing.Service, confirmCommand(node.Name)),
-			},
-		}
-		if b.state.Spec.PolicyOf(core.ServiceName(fencing.Service)).FenceableOnly {
-			f.Steps = []string{"fix the cause. Until then it is not a candidate for " + fencing.Service}
-		}
-		list = append(list, f)
 	}
 	return list
 }
@@ -200,39 +165,26 @@ func (b builder) onlyStorageCutOff(node Node) bool {
 // onlineProblems returns what is wrong with a node that sends heartbeats.
 func (b builder) onlineProblems(node Node, s Status) []Finding {
 	var list []Finding
+	name := core.NodeName(node.Name)
 	isHeardByLeader := s.Seen.FromLeader && node.Heard
 	if isHeardByLeader && !node.Daemon {
-		list = append(list, Finding{
-			Kind: kindDaemon, Subject: AboutNode(node.Name),
-			Title:  Fact("keeponed is down, keepone-guard is up"),
-			Effect: "Running services continue, none can be started on this node",
-			Steps:  []string{"on " + node.Name + ": `systemctl status keeponed`, `journalctl -u keeponed`"},
-		})
+		list = append(list, DaemonDown(name))
 	}
 	list = append(list, b.linkAddressProblems(node)...)
 	list = append(list, b.silentLinkProblems(node)...)
-	list = append(list, b.storageProblems(node, s)...)
-	report := b.facts.View.Nodes[core.NodeName(node.Name)].Report
+	list = append(list, b.storageProblems(node)...)
+	report := b.facts.View.Nodes[name].Report
 	switch {
 	case report == nil && isHeardByLeader && node.Daemon:
-		list = append(list, Finding{
-			Kind: kindDaemon, Subject: AboutNode(node.Name),
-			Title: Its("keeponed runs, but sends the leader no report, so it can't run a service"),
-			Steps: []string{"on " + node.Name + ": `journalctl -u keeponed`", "If this persists: `systemctl restart keeponed`"},
-		})
+		list = append(list, NoReport(name))
 	case report != nil && !b.state.UsesDocument(report, b.facts.Now):
-		list = append(list, Finding{
-			Kind: kindDaemon, Subject: AboutNode(node.Name),
-			Title: It("uses another version of the cluster document, so it can't run a service"),
-			Wait:  true,
-			Steps: []string{"wait a few seconds", "If this persists, run on " + node.Name + ": `systemctl restart keeponed`"},
-		})
+		list = append(list, OtherDocument(name))
 	}
 	return list
 }
 
 // storageProblems returns findings for the services whose storage the node can't use.
-func (b builder) storageProblems(node Node, s Status) []Finding {
+func (b builder) storageProblems(node Node) []Finding {
 	var list []Finding
 	for _, storage := range node.Storage {
 		if storage.Ready || storage.Reason == "" {
@@ -241,17 +193,7 @@ func (b builder) storageProblems(node Node, s Status) []Finding {
 		if storage.Reason == b.sharedStorageReason(storage.Service) { // reported as a problem of the service
 			continue
 		}
-		f := Finding{
-			Kind: KindStorage, Subject: AboutNode(node.Name),
-			Title: It("can't run %s", storage.Service),
-			Cause: storage.Reason,
-			Steps: []string{"fix the cause. Until then it is not a candidate"},
-		}
-		if isHolder(s, node.Name, storage.Service) {
-			f.Title = It("runs %s, but could not start it again", storage.Service)
-			f.Steps = []string{"fix the cause. " + storage.Service + " continues, but may not come back after a restart"}
-		}
-		list = append(list, f)
+		list = append(list, CannotStart(&b.state, core.NodeName(node.Name), core.ServiceName(storage.Service), storage.Reason))
 	}
 	return list
 }

@@ -1,12 +1,14 @@
 package status
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // StartUnits is the command that starts keepone on a node.
@@ -27,6 +29,7 @@ func (b builder) problems(s Status) *Problems {
 		}
 		list.AddAs(at, findings...)
 		list.Add(svc.cacheProblems()...)
+		list.Add(b.snapshotProblems(core.ServiceName(svc.Name))...)
 		b.probeProblems(svc, &list)
 		b.networkProblems(svc, s.Nodes, &list)
 	}
@@ -266,6 +269,31 @@ func (s Service) cacheProblems() []Finding {
 		Effect: "Reads are slower",
 		Steps:  []string{"replace the cache's disk in " + s.Holder, "To use the new one: `keepone switchover " + s.Name + "`"},
 	}}
+}
+
+// snapshotProblems warns before the service's image has so many snapshots that no node can map it.
+func (b builder) snapshotProblems(service core.ServiceName) []Finding {
+	most := 0 // nodes report the number only if it is high
+	for _, node := range b.facts.View.Nodes {
+		if node.Report != nil {
+			most = max(most, node.Report.Ready[service].Snapshots)
+		}
+	}
+	spec := b.state.Spec.Service(service)
+	if most == 0 || spec == nil {
+		return nil
+	}
+	return []Finding{{
+		Kind: KindSnapshots, Subject: AboutService(service),
+		Title: Its("volume has too many snapshots"),
+		Cause: ceph.SnapshotWarning(spec.Volume.Name(), most),
+		Steps: []string{fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name())},
+	}}
+}
+
+// NoCandidate returns why no other node could take over a service that has a holder.
+func NoCandidate(snapshot api.Snapshot, svc Service) Finding {
+	return builder{state: snapshot.State, facts: snapshot.Facts}.noCandidateProblem(svc)
 }
 
 // noCandidateProblem returns why no other node could take over a running service.

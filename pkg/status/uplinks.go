@@ -106,21 +106,18 @@ func allLost(nodes []Node, service string) bool {
 func (b builder) uplinkProblems(node Node, s Status) []Finding {
 	var list []Finding
 	for _, u := range node.Uplinks {
-		f := Finding{Kind: KindNetwork, Subject: AboutNode(node.Name)}
-		untilThen := ". Until then " + u.Service + " starts there only if no other node can run it"
+		name, service := core.NodeName(node.Name), core.ServiceName(u.Service)
 		switch {
 		case isHolder(s, node.Name, u.Service): // reported as a problem of the service
-			continue
 		case !u.Connected && !allLost(s.Nodes, u.Service):
-			f.Title, f.Cause = It("has lost the network of %s", u.Service), u.Reason
-			f.Steps = []string{"check the cable, the switch and the bridge" + untilThen}
-		case u.Connected && b.facts.View.MissesGateway(core.NodeName(node.Name), core.ServiceName(u.Service)):
-			f.Title = Fact("the gateway of %s has never responded to it, but responds to other nodes", u.Service)
-			f.Steps = []string{checkPort + untilThen}
-		default:
-			continue
+			list = append(list, LostNetwork(name, service, u.Reason))
+		case u.Connected && b.facts.View.MissesGateway(name, service):
+			list = append(list, Finding{
+				Kind: KindNetwork, Subject: AboutNode(name),
+				Title: Fact("the gateway of %s has never responded to it, but responds to other nodes", service),
+				Steps: []string{checkPort + avoidedUntilThen(service)},
+			})
 		}
-		list = append(list, f)
 	}
 	return list
 }

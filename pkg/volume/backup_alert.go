@@ -33,7 +33,7 @@ func (s *Server) doctorBackups(ctx context.Context) []api.Check {
 		}
 		switch {
 		case len(findings) > 0:
-			check.Text = findings[0].Advice()
+			check = findings[0].Check(check.What)
 			if !hasRun(snapshot.State.Services[spec.Name]) {
 				check.Needs = api.NeedsImage
 			}

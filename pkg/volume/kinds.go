@@ -11,11 +11,11 @@ var (
 	// kindBackup has events from the node on which a scheduled backup fails. The status shows it once the backup is late.
 	kindBackup = status.Declare(status.Kind{
 		ID: "backup", Title: "Backup failed", Rank: status.RankMinor,
-		Notified: status.ByEvents, AllowsPlannedWork: true, HasCheck: true,
+		Notified: status.ByEvents, AllowsPlannedWork: true,
 	})
 	kindDamage = status.Declare(status.Kind{
 		ID: "backup-damage", Title: "Backups damaged", Rank: status.RankMinor,
-		After: time.Minute, AllowsPlannedWork: true, HasCheck: true,
+		After: time.Minute, AllowsPlannedWork: true,
 	})
 	kindSpace = status.Declare(status.Kind{
 		ID: "space", Title: "A volume is almost full", Rank: status.RankMinor,
@@ -29,12 +29,5 @@ var (
 		ID: "grow", Title: "A volume has not finished growing", Rank: status.RankMinor,
 		AllowsPlannedWork: true,
 	})
-	kindSnapshots = status.Declare(status.Kind{
-		ID: "snapshots", Title: "A volume has too many snapshots", Rank: status.RankAtRisk,
-		AllowsPlannedWork: true, HasCheck: true,
-	})
-	kindShare = status.Declare(status.Kind{
-		ID: "share", Title: "A share can't be used", Rank: status.RankAtRisk,
-		HasCheck: true,
-	})
+	kindShare = status.Declare(status.Kind{ID: "share", Title: "A share can't be used", Rank: status.RankAtRisk})
 )

@@ -11,7 +11,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
-	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
 )
 
@@ -63,7 +62,6 @@ func describe(snapshot api.Snapshot, s *status.Status) {
 func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 	for _, svc := range s.Services {
 		list.Add(spaceProblems(svc)...)
-		list.Add(snapshotProblems(snapshot, svc)...)
 		list.Add(shareProblems(snapshot, svc)...)
 		list.AddAs(status.RankNotice, backupNotices(&snapshot.State, svc.Name)...)
 	}
@@ -172,25 +170,6 @@ func spaceProblems(s status.Service) []status.Finding {
 		list = append(list, f)
 	}
 	return list
-}
-
-// snapshotProblems warns before the service's image has so many snapshots that no node can map it.
-func snapshotProblems(snapshot api.Snapshot, s status.Service) []status.Finding {
-	most, spec := 0, snapshot.State.Spec.Service(core.ServiceName(s.Name))
-	for _, v := range snapshot.Facts.View.Nodes {
-		if v.Report != nil {
-			most = max(most, v.Report.Ready[core.ServiceName(s.Name)].Snapshots)
-		}
-	}
-	if most == 0 || spec == nil {
-		return nil
-	}
-	return []status.Finding{{
-		Kind: kindSnapshots, Subject: status.AboutService(s.Name),
-		Title: status.Its("volume has too many snapshots"),
-		Cause: ceph.SnapshotWarning(spec.Volume.Name(), most),
-		Steps: []string{fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name())},
-	}}
 }
 
 // NewestBackup is the newest backup of a service.

@@ -3,7 +3,6 @@ package volume
 import (
 	"encoding/json"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -32,21 +31,6 @@ func TestVolumeIsLarger(t *testing.T) {
 		if got := (Space{Size: c.size << 20, FileSystem: c.fileSystem << 20}).isLarger(); got != c.want {
 			t.Errorf("%s: %t", c.what, got)
 		}
-	}
-}
-
-// TestManySnapshots: operators are warned before no node can map the image any more.
-func TestManySnapshots(t *testing.T) {
-	t.Parallel()
-	b := api.Snapshot{State: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}}}
-	b.Facts.View.Nodes = map[core.NodeName]core.NodeView{"a": {}, "b": {Report: &core.Report{Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}}}}
-	if got := snapshotProblems(b, status.Service{Name: "one"}); len(got) != 0 {
-		t.Errorf("with few snapshots: %+v", got)
-	}
-	b.Facts.View.Nodes["b"].Report.Ready["one"] = core.Ready{OK: true, Snapshots: 420}
-	got := snapshotProblems(b, status.Service{Name: "one"})
-	if len(got) != 1 || !strings.Contains(got[0].Cause, "rbd/one has 420 snapshots") || !strings.Contains(got[0].Steps[0], "rbd snap ls rbd/one") {
-		t.Errorf("with many: %+v", got)
 	}
 }
 

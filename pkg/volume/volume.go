@@ -11,7 +11,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/volume/confinement"
 )
 
@@ -47,7 +46,7 @@ func Register(d *plugin.Daemon) {
 	d.Loops = append(d.Loops, use.watch, s.thaw, s.removeKilledJobs)
 	watchShares(d, s.Cluster.State)
 	confinement.Register(d)
-	d.Checks = append(d.Checks, doctor.Check{OfCluster: s.doctorBackups})
+	d.Checks = append(d.Checks, s.doctorBackups)
 	d.WhenCurrent(snapshots.Run, s.KeepBackups, rehearsals.KeepClean)
 	d.Own = append(d.Own, func(own *api.Own) { OwnUse.Set(&own.Extra, use.newest()) })
 }

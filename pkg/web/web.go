@@ -14,7 +14,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/web/launch"
@@ -100,7 +99,10 @@ func Register(d *plugin.Daemon) {
 		Program: filepath.Join(d.Programs, "keepone-web"), Node: d.File.Name, Web: d.File.Web, Links: d.File.Links, Socket: socket,
 		Keys: d.Keys, Log: d.Log, Stderr: d.Stderr,
 	})
-	d.Checks = append(d.Checks, doctor.Check{What: "web page", Problem: page.Problem, Good: "is served"})
+	d.Checks = append(d.Checks, func(context.Context) []api.Check {
+		problem := page.Problem()
+		return []api.Check{{Node: d.File.Name, What: "web page", OK: problem == "", Text: cmp.Or(problem, "is served")}}
+	})
 	d.Loops = append(d.Loops, func(ctx context.Context) { s.servePage(ctx, socket, page) })
 }
 

@@ -119,9 +119,6 @@ func New(o Options) (*App, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start keeponed: %w", err)
 	}
-	if warning := id.Warning(time.Now()); warning != "" {
-		o.Log.Warn(warning)
-	}
 	a := &App{
 		file: o.File, log: o.Log, id: id, instance: instance,
 		helpers:   helper.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},

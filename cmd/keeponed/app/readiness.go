@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"time"
 
 	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/api"
@@ -77,8 +76,8 @@ func newChecks(a *App) *checks {
 	c.checker = doctor.Checker{
 		Self: a.file.Name, State: state, Ceph: surveyWith(c.ceph.SurveyForDoctor, a),
 		Facts: a.factsForChecks, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
-		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
-		CephConf: a.file.Ceph.Conf, CephUser: a.cephUser, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device, Features: features.Views,
+		GuardVersion: a.guard.version,
+		CephConf:     a.file.Ceph.Conf, CephUser: a.cephUser, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device, Features: features.Views,
 	}
 	return c
 }

@@ -13,7 +13,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -23,7 +22,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -186,6 +184,12 @@ func TestWebPageCertificate(t *testing.T) {
 
 // problem returns what doctor shows about the web page.
 func (n *webNode) problem() string {
-	checks := n.app.checks.checker.More
-	return checks[slices.IndexFunc(checks, func(c doctor.Check) bool { return c.What == "web page" })].Problem()
+	for _, lines := range n.app.checks.checker.More {
+		for _, check := range lines(context.Background()) {
+			if check.What == "web page" && !check.OK {
+				return check.Text
+			}
+		}
+	}
+	return ""
 }

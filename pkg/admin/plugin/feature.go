@@ -88,8 +88,8 @@ type Offers struct {
 	Loops []func(context.Context)
 	// Own adds members to what this node reports about itself. It is called every few seconds, and must not block.
 	Own []func(*api.Own)
-	// Checks are this node's additional checks for `keepone doctor`.
-	Checks []doctor.Check
+	// Checks lists functions that return additional lines for `keepone doctor`. Each needs its own timeout.
+	Checks []func(context.Context) []api.Check
 	// Refresh lists functions that renew the feature's part of the facts for `keepone doctor`. Each needs its own timeout.
 	Refresh []func(context.Context, *api.Facts)
 	// BeforeStart lists functions that may change the plan of an activation. A failover waits for them.

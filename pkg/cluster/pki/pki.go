@@ -43,7 +43,6 @@ const (
 const (
 	nodeValidity = 10 * 365 * 24 * time.Hour
 	caValidity   = 30 * 365 * 24 * time.Hour
-	warnBefore   = 90 * 24 * time.Hour
 )
 
 // Errors of this package.
@@ -122,22 +121,6 @@ func Load(dataDir string) (*Identity, error) {
 		return nil, fmt.Errorf("load identity: %w", err)
 	}
 	return id, nil
-}
-
-// Warning returns a message if a certificate has expired or expires soon by the wall clock, and
-// what follows from it.
-func (id *Identity) Warning(now time.Time) string {
-	ends := func(cert *x509.Certificate) bool { return now.After(cert.NotAfter.Add(-warnBefore)) }
-	switch node := id.cert.Leaf; {
-	case ends(id.ca):
-		return fmt.Sprintf("the certificate of the cluster's CA expires on %s: "+
-			"its members continue to work, but no node can join after that, "+
-			"and only a new cluster has a new one", id.ca.NotAfter.Format(time.DateOnly))
-	case ends(node):
-		return fmt.Sprintf("this node's certificate expires on %s: it continues to work; a node gets a new one when it joins again: "+
-			"/usr/share/doc/keepone/nodes.md, Certificates", node.NotAfter.Format(time.DateOnly))
-	}
-	return ""
 }
 
 // Ends returns when the certificates of the node and of the cluster's CA expire.

@@ -164,15 +164,6 @@ func TestWallClockDoesNotMatter(t *testing.T) {
 			t.Errorf("%d: client %v, server %v", year, c, s)
 		}
 	}
-	if w := a.Warning(time.Now()); w != "" {
-		t.Error(w)
-	}
-	if w := a.Warning(time.Now().Add(nodeValidity)); !strings.Contains(w, "this node's certificate expires") {
-		t.Error(w)
-	}
-	if w := a.Warning(time.Now().Add(caValidity)); !strings.Contains(w, "no node can join") {
-		t.Error(w)
-	}
 }
 
 // A member's certificate must not work as a CA, nor a certificate without the right usage.

@@ -13,7 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/cephconf"
 )
@@ -58,9 +57,9 @@ func Register(d *plugin.Daemon) {
 	d.WhenCurrent(n.run)
 	d.BeforeStart = append(d.BeforeStart, n.beforeStart)
 	d.Own = append(d.Own, n.addOwn)
-	d.Checks = append(d.Checks, doctor.Check{OfCluster: func(ctx context.Context) []api.Check {
+	d.Checks = append(d.Checks, func(ctx context.Context) []api.Check {
 		return doctorChecks(api.Snapshot{State: d.Requests.Cluster.State(), Facts: d.Requests.Facts(ctx)})
-	}})
+	})
 	(&server{Server: d.Requests, user: d.CephUser}).register()
 }
 

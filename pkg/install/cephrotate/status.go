@@ -31,9 +31,7 @@ func doctorChecks(snapshot api.Snapshot) []api.Check {
 		checks = append(checks, finding.Check(what))
 	}
 	for _, finding := range unfinished(snapshot) {
-		note := finding.Check(what)
-		note.OK, note.Note = true, true
-		checks = append(checks, note)
+		checks = append(checks, finding.Note(what))
 	}
 	return checks
 }
@@ -97,12 +95,6 @@ func finishAdvice(snapshot api.Snapshot, r Rotation) string {
 
 // The kinds of this feature's problems.
 var (
-	kindUser = status.Declare(status.Kind{
-		ID: "ceph-user", Title: "A node can't switch to the new Ceph key", Rank: status.RankAtRisk,
-		HasCheck: true,
-	})
-	kindRotation = status.Declare(status.Kind{
-		ID: "ceph-key-rotation", Title: "A rotation of the Ceph key is unfinished", Rank: status.RankNotice,
-		HasCheck: true,
-	})
+	kindUser     = status.Declare(status.Kind{ID: "ceph-user", Title: "A node can't switch to the new Ceph key", Rank: status.RankAtRisk})
+	kindRotation = status.Declare(status.Kind{ID: "ceph-key-rotation", Title: "A rotation of the Ceph key is unfinished", Rank: status.RankNotice})
 )

@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // This file checks that a VM could start on each host: OpenNebula monitors it, and the front-end can log in there.
@@ -52,7 +53,7 @@ func (s *Server) checkUsable(ctx context.Context, service core.ServiceName) (usa
 		return result, err
 	}
 	for _, host := range hosts {
-		check := checkMonitoring(host, s.monitoring.hasLasted(service, host.ID, clock.Now(ctx)))
+		check := checkMonitoring(service, host, s.monitoring.hasLasted(service, host.ID, clock.Now(ctx)))
 		result.Checks = append(result.Checks, check)
 		if check.OK && host.fault != "" {
 			result.Unchecked = append(result.Unchecked, host.Name)
@@ -62,7 +63,7 @@ func (s *Server) checkUsable(ctx context.Context, service core.ServiceName) (usa
 	return result, nil
 }
 
-func checkMonitoring(host hostMonitoring, hasLasted bool) api.Check {
+func checkMonitoring(service core.ServiceName, host hostMonitoring, hasLasted bool) api.Check {
 	check := api.Check{What: "monitoring " + host.Name, OK: true}
 	switch {
 	case host.fault == "":
@@ -73,6 +74,7 @@ func checkMonitoring(host hostMonitoring, hasLasted bool) api.Check {
 		check.Text = "OpenNebula is starting to monitor it. Repeat the check in two minutes"
 	default:
 		check.OK = false
+		check.Problem = status.CardID(opennebula.KindMonitoring, service)
 		check.Text = fmt.Sprintf("OpenNebula does not monitor %s, which %s. %s", host.Name, host.fault, terminal.Capitalize(opennebula.MonitoringAdvice(host.Name)))
 	}
 	return check
@@ -161,7 +163,8 @@ func summarizeUsable(service core.ServiceName, result usableHosts, err error) []
 	var failed []api.Check
 	for _, check := range result.Checks {
 		if !check.OK {
-			failed = append(failed, api.Check{What: what, Text: check.Text})
+			check.What = what
+			failed = append(failed, check)
 		}
 	}
 	if len(failed) > 0 || len(result.Checks) == 0 {

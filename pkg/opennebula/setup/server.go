@@ -14,7 +14,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
-	"github.com/keepone-ha/keepone/pkg/status/doctor"
 	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 
@@ -63,7 +62,7 @@ func (s *Server) Register(d *plugin.Daemon) {
 	}
 	keepPoolsReadable := func(ctx context.Context) { s.keepPoolsReadable(ctx, allowReading) }
 	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits, s.discoverFrontEnds, s.keepSetUp, keepPoolsReadable)
-	d.Checks = append(d.Checks, doctor.Check{OfCluster: s.doctor}, doctor.Check{OfCluster: s.doctorPools})
+	d.Checks = append(d.Checks, s.doctor, s.doctorPools)
 	d.Own = append(d.Own, func(own *api.Own) {
 		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())
 		opennebula.OwnUnmonitored.Set(&own.Extra, s.monitoring.unmonitored())

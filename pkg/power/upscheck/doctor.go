@@ -9,7 +9,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/plan"
 )
@@ -41,8 +40,7 @@ func (c *Checker) Doctor(ctx context.Context) []api.Check {
 	}
 	findings := plan.UPSFindings(state.Spec, checks)
 	for _, f := range findings {
-		isNote := f.Severity == core.SeverityInfo
-		lines = append(lines, api.Check{What: "UPS", OK: isNote, Note: isNote, Text: f.Text + ". " + terminal.Capitalize(f.Next)})
+		lines = append(lines, f.Check())
 	}
 	for _, ups := range state.Spec.Power.UPSes {
 		name := plan.UPSName(ups)

@@ -11,7 +11,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/plugin"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/nut"
-	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // keepAliveInterval is also the time in which a node notices that a restart of upsd has dropped its login.
@@ -25,7 +24,7 @@ func Register(d *plugin.Daemon) {
 	c := &Checker{Server: d.Requests, Upsd: Network{Unseal: d.Keys.Unseal}, RunsUpsmon: func() bool { return RunsUpsmon(os.DirFS("/proc")) }}
 	c.Handle()
 	d.Own = append(d.Own, c.AddOwn)
-	d.Checks = append(d.Checks, doctor.Check{OfCluster: c.Doctor})
+	d.Checks = append(d.Checks, c.Doctor)
 	d.WhenCurrent(c.Run, c.HoldLogins)
 }
 

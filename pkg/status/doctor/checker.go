@@ -56,26 +56,15 @@ type Checker struct {
 	Ceph    func(context.Context) api.Ceph
 
 	GuardVersion func() string
-	Certificate  func() string // a warning about this node's certificate; empty: none
-	CephConf     string        // path
+	CephConf     string // path
 	CephUser     *storage.CephUser
-	Monitors     string  // file with the monitors that Ceph has reported
-	Watchdog     string  // device in the node file; empty: none
-	More         []Check // of features
-	Features     []status.Feature
+	Monitors     string // file with the monitors that Ceph has reported
+	Watchdog     string // device in the node file; empty: none
+	// More lists the checks of features. They run beside those of the nodes, and each needs its own timeout.
+	More     []func(context.Context) []api.Check
+	Features []status.Feature
 	// Refresh lists functions with which features renew their facts for `keepone doctor`.
 	Refresh []func(context.Context, *api.Facts)
-}
-
-// Check is a line of `keepone doctor` about this node, or a function that returns lines about the cluster.
-type Check struct {
-	What    string
-	Problem func() string // empty: there is none
-	Good    string        // the text if there is no problem
-
-	// OfCluster is set instead of the other fields. It runs in parallel with the checks of the nodes, and must
-	// have its own timeout.
-	OfCluster func(context.Context) []api.Check
 }
 
 // Findings checks now what a fence of the other nodes, and a start here, would need of this node.

@@ -30,7 +30,40 @@ type examination struct {
 	checks  []api.Check
 }
 
-// add records one check. Its text is problem, or fine if problem is empty. An empty node means the whole cluster.
+// line is a check whose failures are declared problems.
+type line struct {
+	node  core.NodeName // empty: the whole cluster
+	what  string
+	fine  string // the text without a problem. If it is empty too, doctor prints nothing
+	needs api.Prerequisite
+}
+
+// report records a failed check for each finding, or one check that has passed.
+func (e *examination) report(l line, findings ...status.Finding) {
+	for _, f := range findings {
+		check := f.Check(l.what)
+		check.Node = l.node
+		check.Needs = l.needs
+		e.checks = append(e.checks, check)
+	}
+	if len(findings) == 0 && l.fine != "" {
+		e.addNeeding(l.needs, l.node, l.what, "", l.fine)
+	}
+}
+
+// findings returns the problems of the status that have a kind, and a subject with this name. The cluster has no name.
+func findings[Name ~string](s status.Status, kind *status.Kind, name Name) []status.Finding {
+	var list []status.Finding
+	for _, p := range s.Problems {
+		if p.Kind == kind && p.Subject.Name == string(name) {
+			list = append(list, p.Finding)
+		}
+	}
+	return list
+}
+
+// add records a check for something that the status does not observe. Its text is problem, or fine if problem is empty.
+// An empty node means the whole cluster.
 func (e *examination) add(node core.NodeName, what, problem, fine string) {
 	e.addNeeding("", node, what, problem, fine)
 }
@@ -56,7 +89,7 @@ func (c *Checker) Doctor(ctx context.Context) api.Doctor {
 	})
 	survey.Go(func() { e.self, e.offsets = c.Self, c.clockOffsets(ctx, e.state.NodeNames()) })
 	var ofFeatures []api.Check
-	survey.Go(func() { ofFeatures = c.checkCluster(ctx) })
+	survey.Go(func() { ofFeatures = c.checkFeatures(ctx) })
 	e.facts, e.found, _ = c.askMembers(ctx, e.state)
 	survey.Wait()
 	for _, refresh := range c.Refresh {
@@ -69,7 +102,7 @@ func (c *Checker) Doctor(ctx context.Context) api.Doctor {
 	for _, name := range e.state.NodeNames() {
 		e.links(name)
 		e.bmc(name)
-		e.devices("node", name)
+		e.devices(status.AboutNode(name))
 		e.hears(name)
 		e.fencing(name)
 		e.daemon(name)
@@ -77,9 +110,10 @@ func (c *Checker) Doctor(ctx context.Context) api.Doctor {
 		e.networks(name)
 	}
 	for _, host := range e.state.Spec.Hosts {
-		e.devices("host", host.Name)
+		e.devices(status.AboutHost(host.Name))
 	}
 	e.addresses()
+	e.certificates()
 	e.ntp()
 	e.versions()
 	e.nextHolders()
@@ -93,17 +127,16 @@ func (c *Checker) Doctor(ctx context.Context) api.Doctor {
 	}
 	c.checkSelf(ctx, &e)
 	e.reboots()
+	e.checks = append(e.checks, ofFeatures...)
 	e.otherProblems()
-	return api.Doctor{Checks: append(e.checks, ofFeatures...)}
+	return api.Doctor{Checks: e.checks}
 }
 
-// checkCluster returns the lines that features have about the whole cluster.
-func (c *Checker) checkCluster(ctx context.Context) []api.Check {
+// checkFeatures returns the lines of the features.
+func (c *Checker) checkFeatures(ctx context.Context) []api.Check {
 	var all []api.Check
 	for _, check := range c.More {
-		if check.OfCluster != nil {
-			all = append(all, check.OfCluster(ctx)...)
-		}
+		all = append(all, check(ctx)...)
 	}
 	return all
 }
@@ -111,14 +144,8 @@ func (c *Checker) checkCluster(ctx context.Context) []api.Check {
 // checkSelf adds the checks that only the node that runs doctor can make.
 func (c *Checker) checkSelf(ctx context.Context, e *examination) {
 	e.guard(c.Self, boottime.Now().Sub(c.Heard(c.Self)))
-	e.add(c.Self, "certificates", c.Certificate(), "none expires soon")
 	if c.Watchdog != "" {
 		e.watchdog(c.Self, c.Watchdog)
-	}
-	for _, check := range c.More {
-		if check.OfCluster == nil {
-			e.add(c.Self, check.What, check.Problem(), check.Good)
-		}
 	}
 	e.caches(ctx, c.Self, func(ctx context.Context, group string) error { return dmcache.HasGroup(ctx, nil, group) })
 }
@@ -134,38 +161,39 @@ func (e *examination) guard(self core.NodeName, silent time.Duration) {
 }
 
 func (e *examination) quorum() {
-	if e.facts.Quorum {
-		e.add("", "quorum", "", fmt.Sprintf("%s leads", e.facts.Leader))
-		return
-	}
-	e.addProblems("quorum", status.KindQuorum)
+	e.report(line{what: "quorum", fine: fmt.Sprintf("%s leads", e.facts.Leader)}, findings(e.status, status.KindQuorum, "")...)
 }
 
 // members checks that each node of the cluster document has joined.
 func (e *examination) members() {
 	for _, p := range e.status.Problems {
 		if p.Kind == status.KindUnjoined {
-			e.addNeeding(api.NeedsOtherNode, "", "members", p.Subject.Name+": "+p.Advice(), "")
+			text := p.Subject.Name + ": " + p.Advice()
+			e.checks = append(e.checks, api.Check{What: "members", Text: text, Problem: p.CardID(), Needs: api.NeedsOtherNode})
 		}
 	}
 }
 
-// addProblems adds a failed check for each problem of a kind.
-func (e *examination) addProblems(what string, kind *status.Kind) {
-	for _, p := range e.status.Problems {
-		if p.Kind == kind {
-			e.checks = append(e.checks, p.Check(what))
+// certificates checks the certificates of the cluster's CA and of each node that reports.
+func (e *examination) certificates() {
+	e.report(line{what: "certificates"}, findings(e.status, status.KindCertificate, "")...)
+	for _, name := range e.state.NodeNames() {
+		if !e.facts.Own[name].Certificate.Node.IsZero() {
+			l := line{node: name, what: "certificates", fine: "none expires soon"}
+			e.report(l, findings(e.status, status.KindCertificate, name)...)
 		}
 	}
 }
 
-// otherProblems adds a note for each problem of the status that no check covers. The checks are about what a failover needs.
+// otherProblems adds a note for each problem of the status that no check has reported, so that doctor hides none.
 func (e *examination) otherProblems() {
+	reported := map[string]bool{}
+	for _, check := range e.checks {
+		reported[check.Problem] = true
+	}
 	for _, p := range e.status.Problems {
-		if !p.Kind.HasCheck && !p.Muted && !p.IsExplained() {
-			note := p.Check(p.CardID())
-			note.OK, note.Note = true, true
-			e.checks = append(e.checks, note)
+		if !reported[p.CardID()] && !p.Muted && !p.IsExplained() {
+			e.checks = append(e.checks, p.Note(p.CardID()))
 		}
 	}
 }
@@ -180,48 +208,54 @@ func (e *examination) takeStatus(features []status.Feature, layout api.Ceph) {
 	e.status = status.NewStatus(api.Snapshot{State: e.state, Facts: e.facts}, features)
 }
 
-// openPort is what to do if only heartbeats are lost.
-const openPort = "let heartbeats through (UDP port 7481 by default), and see systemctl status keepone-guard there"
-
 // links checks whether a node's heartbeats arrive, and on which links.
 func (e *examination) links(name core.NodeName) {
-	view, problem := e.facts.View.Nodes[name], ""
-	if view.Live != core.LiveOnline {
-		problem = fmt.Sprintf("none for %s on any link: ", view.Silent.Round(time.Second))
-		if view.OnlyReports {
-			problem += "its daemon's reports arrive nevertheless; " + openPort
-		} else {
-			problem += "check its power, links and keepone-guard"
-		}
+	heartbeats := line{node: name, what: "heartbeats", fine: "received"}
+	if view := e.facts.View.Nodes[name]; view.Live != core.LiveOnline {
+		e.report(heartbeats, status.NoHeartbeat(name, view))
+		return
 	}
-	e.add(name, "heartbeats", problem, "received")
-	for _, link := range slices.Sorted(maps.Keys(e.facts.Links[name])) {
-		problem, silent := "", e.facts.Links[name][link]
+	e.report(heartbeats)
+	spec := e.state.Spec.Node(name)
+	if spec == nil {
+		return
+	}
+	for i, address := range spec.Links {
+		l := line{node: name, what: fmt.Sprintf("link %d", i+1), fine: "heartbeats received"}
+		silent, wasHeard := e.facts.Links[name][i]
 		if silent > e.state.Spec.Timing.Suspect {
-			problem = fmt.Sprintf("no heartbeat for %s: check cable, switch and address", silent.Round(time.Second))
+			e.report(l, status.SilentLink(name, address.String(), status.Seconds(silent)))
+		} else if wasHeard {
+			e.report(l)
 		}
-		e.add(name, fmt.Sprintf("link %d", link+1), problem, "heartbeats received")
 	}
 }
 
 // devices reports fence devices of a node or host that respond, and may fail in a fence.
-func (e *examination) devices(table string, name core.NodeName) {
-	for _, problem := range status.DeviceFindings(&e.state, e.facts.View, table, name) {
-		e.add(name, "fence devices", problem.Advice(), "")
-	}
+func (e *examination) devices(machine status.Subject) {
+	found := status.DeviceFindings(api.Snapshot{State: e.state, Facts: e.facts}, machine)
+	e.report(line{node: core.NodeName(machine.Name), what: "fence devices"}, found...)
 }
 
+// bmc checks that a node has a BMC, and that another node can use it.
 func (e *examination) bmc(name core.NodeName) {
+	l := line{node: name, what: "BMC", needs: api.NeedsOtherNode}
 	spec := e.state.Spec.Node(name)
-	if spec != nil && spec.BMC != nil {
-		e.addNeeding(api.NeedsOtherNode, name, "BMC", e.facts.BMC[name], "can be used to fence the node")
-	} else if problem := e.state.NeedsHuman(name); problem != "" {
-		e.addNeeding(api.NeedsOtherNode, name, "BMC", problem, "")
-	} else if service := e.state.ServiceWritingOutside(name); service != "" {
+	writer := e.state.ServiceWritingOutside(name)
+	switch {
+	case spec == nil:
+	case spec.BMC != nil && e.facts.BMC[name] == "":
+		e.addNeeding(l.needs, name, l.what, "", "can be used to fence the node")
+	case spec.BMC != nil:
+		e.report(l, status.UnusableBMC(api.Snapshot{State: e.state, Facts: e.facts}, name))
+	case e.state.NeedsHuman(name) != "":
+		e.report(l, status.NoBMC(&e.state, name))
+	case writer != "":
 		const problem = "none in the cluster document, and cutting off the storage does not keep %s from writing to %s: add a BMC or a fence device"
-		e.addNeeding(api.NeedsOtherNode, name, "BMC", fmt.Sprintf(problem, service, e.state.OutsideWrites(service)), "")
-	} else if spec != nil && !spec.Witness {
-		e.addNeeding(api.NeedsOtherNode, name, "BMC", "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`", "")
+		e.addNeeding(l.needs, name, l.what, fmt.Sprintf(problem, writer, e.state.OutsideWrites(writer)), "")
+	case !spec.Witness:
+		const problem = "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`"
+		e.addNeeding(l.needs, name, l.what, problem, "")
 	}
 }
 
@@ -240,7 +274,8 @@ func (e *examination) hears(name core.NodeName) {
 	}
 	problem := ""
 	if len(missing) > 0 {
-		problem = fmt.Sprintf("it receives no heartbeats from %s, which would count as lost if it became the leader: %s", strings.Join(missing, ", "), openPort)
+		problem = fmt.Sprintf("it receives no heartbeats from %s, which would count as lost if it became the leader. For each of them, %s",
+			strings.Join(missing, ", "), status.OpenHeartbeatPort)
 	}
 	e.add(name, "receives heartbeats from the others", problem, phrase.List(report.HeartbeatsFrom))
 }
@@ -251,44 +286,65 @@ func (e *examination) fencing(name core.NodeName) {
 		if !e.state.Spec.MayHold(name, svc.Name) {
 			continue
 		}
-		problem := ""
-		if forecast := core.Fenceable(e.state, e.facts.View, name, svc.Name); !forecast.OK {
-			problem = forecast.Problem
-		}
-		fine := "its policy can be met"
+		l := line{node: name, what: "fence for " + string(svc.Name), fine: "its policy can be met", needs: api.NeedsOtherNode}
 		if writes := e.state.OutsideWrites(svc.Name); writes.Any() {
-			fine += fmt.Sprintf(", but not by storage alone, because it also writes to %s", writes)
+			l.fine += fmt.Sprintf(", but not by storage alone, because it also writes to %s", writes)
 		}
-		e.addNeeding(api.NeedsOtherNode, name, "fence for "+string(svc.Name), problem, fine)
+		if forecast := core.Fenceable(e.state, e.facts.View, name, svc.Name); forecast.OK {
+			e.report(l)
+		} else {
+			e.report(l, status.CannotFence(&e.state, name, svc.Name, forecast.Problem))
+		}
 	}
 }
 
 // daemon checks what a node's daemon reports: its cluster document, and its access to storage.
 func (e *examination) daemon(name core.NodeName) {
-	report := e.facts.View.Nodes[name].Report
-	if report == nil {
-		e.add(name, "daemon", "sends no report, so the node is not a candidate: see journalctl -u keeponed there", "")
+	view := e.facts.View.Nodes[name]
+	if view.Report == nil {
+		e.missingReport(name, view)
 		return
 	}
-	digest := ""
-	if !e.state.UsesDocument(report, e.facts.Now) {
-		digest = "it uses another version, so it is not a candidate: if this persists, run systemctl restart keeponed there"
+	document := line{node: name, what: "cluster document", fine: fmt.Sprintf("uses version %d", e.state.Document.Version)}
+	if e.state.UsesDocument(view.Report, e.facts.Now) {
+		e.report(document)
+	} else {
+		e.report(document, status.OtherDocument(name))
 	}
-	e.add(name, "cluster document", digest, fmt.Sprintf("uses version %d", e.state.Document.Version))
 	if spec := e.state.Spec.Node(name); spec != nil && spec.Witness {
 		return
 	}
 	for _, svc := range e.state.Spec.Services {
-		ready := report.Ready[svc.Name]
-		problem := ready.Reason
-		if !ready.OK && problem == "" {
-			problem = "not checked yet: repeat this in a few seconds"
-		}
-		var needs api.Prerequisite
-		if slices.Contains(e.found[name].MissingImages, svc.Name) {
-			needs = api.NeedsImage
-		}
-		e.addNeeding(needs, name, "storage of "+string(svc.Name), problem, storageOf(svc.Volume).describe(ready))
+		e.storage(name, svc, view.Report.Ready[svc.Name])
+	}
+}
+
+// missingReport reports a node whose daemon has not run its checks.
+func (e *examination) missingReport(name core.NodeName, view core.NodeView) {
+	l := line{node: name, what: "daemon"}
+	switch {
+	case view.Live != core.LiveOnline:
+		e.add(name, l.what, "does not respond, so nothing was checked on this node", "")
+	case view.Daemon:
+		e.report(l, status.NoReport(name))
+	default:
+		e.report(l, status.DaemonDown(name))
+	}
+}
+
+// storage checks that a node could use the storage of a service.
+func (e *examination) storage(name core.NodeName, svc core.ServiceSpec, ready core.Ready) {
+	l := line{node: name, what: "storage of " + string(svc.Name)}
+	if slices.Contains(e.found[name].MissingImages, svc.Name) {
+		l.needs = api.NeedsImage
+	}
+	switch {
+	case ready.Reason != "":
+		e.report(l, status.CannotStart(&e.state, name, svc.Name, ready.Reason))
+	case ready.OK:
+		e.addNeeding(l.needs, name, l.what, "", storageOf(svc.Volume).describe(ready))
+	default:
+		e.addNeeding(l.needs, name, l.what, "not checked yet: repeat this in a few seconds", "")
 	}
 }
 
@@ -297,21 +353,26 @@ func (e *examination) nextHolders() {
 	if e.state.Maintenance.On {
 		e.add("", "maintenance", "it is on, so nothing is started, moved or fenced: `keepone maintenance off`", "")
 	}
-	for _, name := range e.state.ServiceNames() {
-		grant := e.state.Services[name].Grant
-		if grant == nil || e.facts.FromFollower {
+	if e.facts.FromFollower { // only the leader knows the candidates
+		return
+	}
+	for _, svc := range e.status.Services {
+		if svc.Holder == "" {
 			continue
 		}
-		candidates, vetoes := core.Candidates(e.state, e.facts.View, e.facts.Now, name, grant.Node)
-		problem := ""
-		if len(candidates) == 0 {
-			list := []string{"no other node could run it now"}
-			for _, node := range slices.Sorted(maps.Keys(vetoes)) {
-				list = append(list, string(node)+": "+vetoes[node])
-			}
-			problem = strings.Join(list, "; ")
+		l := line{what: "next holder of " + svc.Name, fine: phrase.List(svc.Next) + " could run it"}
+		if len(svc.Next) > 0 {
+			e.report(l)
+			continue
 		}
-		e.add("", "next holder of "+string(name), problem, phrase.List(candidates)+" could run it")
+		f := status.NoCandidate(api.Snapshot{State: e.state, Facts: e.facts}, svc)
+		_, vetoes := core.Candidates(e.state, e.facts.View, e.facts.Now, core.ServiceName(svc.Name), core.NodeName(svc.Holder))
+		var reasons []string
+		for _, node := range slices.Sorted(maps.Keys(vetoes)) {
+			reasons = append(reasons, string(node)+": "+vetoes[node])
+		}
+		f.Evidence = strings.Join(reasons, "; ")
+		e.report(l, f)
 	}
 }
 
@@ -345,13 +406,9 @@ func (e *examination) versions() {
 	slices.Sort(list)
 	switch {
 	case len(list) == 0:
-	case e.state.IsTooOld():
-		e.addProblems("versions", status.KindUpgrade)
-	case len(list) > 1:
+	case len(list) > 1 && !e.state.IsTooOld():
 		e.add("", "versions", strings.Join(list, "; ")+": finish the upgrade", "")
-	case core.FinalizeDue(e.state, e.facts.View):
-		e.add("", "versions", list[0]+": run `keepone upgrade finalize` to use its new features; no node can return to an older version after that", "")
 	default:
-		e.add("", "versions", "", list[0])
+		e.report(line{what: "versions", fine: strings.Join(list, "; ")}, findings(e.status, status.KindUpgrade, "")...)
 	}
 }

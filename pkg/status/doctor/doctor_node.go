@@ -71,8 +71,13 @@ func clockSynced(state unix.Timex) *bool {
 // networks reports what a node knows about its connection to the network of each service.
 func (e *examination) networks(name core.NodeName) {
 	for _, svc := range e.state.Spec.Services {
-		if u := e.facts.View.UplinkOf(name, svc.Name); u.For > 0 {
-			e.add(name, "network of "+string(svc.Name), u.Problem, "its bridge is connected")
+		l := line{node: name, what: "network of " + string(svc.Name), fine: "its bridge is connected"}
+		switch uplink := e.facts.View.UplinkOf(name, svc.Name); {
+		case uplink.For == 0: // not reported
+		case uplink.Problem == "":
+			e.report(l)
+		default:
+			e.report(l, status.LostNetwork(name, svc.Name, uplink.Problem))
 		}
 	}
 }
@@ -98,11 +103,8 @@ func (e *examination) addresses() {
 		if spec == nil || links == nil {
 			continue
 		}
-		problem := strings.Join(status.LinkMismatches(links, spec.Links), "; ")
-		if problem != "" {
-			problem += "; " + status.LinkMismatchAdvice
-		}
-		e.add(name, "link addresses", problem, "as in the cluster document")
+		l := line{node: name, what: "link addresses", fine: "as in the cluster document"}
+		e.report(l, status.LinkMismatches(name, links, spec.Links)...)
 	}
 }
 

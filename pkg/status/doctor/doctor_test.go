@@ -39,31 +39,39 @@ func wantProblem(t *testing.T, name string, e examination, check, want string) {
 	}
 }
 
+// examined returns an examination of a healthy cluster after a change, with its status.
+func examined(change func(*api.Snapshot), features ...status.Feature) examination {
+	snapshot := statustest.Healthy()
+	change(&snapshot)
+	e := examination{state: snapshot.State, facts: snapshot.Facts}
+	e.takeStatus(features, api.Ceph{Problem: "not surveyed"})
+	return e
+}
+
+func drainB(s *api.Snapshot) {
+	b := s.State.Nodes["b"]
+	b.Standby = true
+	s.State.Nodes["b"] = b
+}
+
 // TestDoctorNextHolders: a service that runs must be able to run on another node too.
 func TestDoctorNextHolders(t *testing.T) {
-	ready := &core.Report{BootID: "b1", Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}}
-	view := core.View{Nodes: map[core.NodeName]core.NodeView{"b": {Live: core.LiveOnline, BootID: "b1", Daemon: true, Report: ready}}}
-	cluster := func(standby bool) examination {
-		return examination{facts: api.Facts{View: view}, state: core.State{
-			Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a"}, {Name: "b"}}, Services: []core.ServiceSpec{{Name: "one"}}},
-			Nodes: map[core.NodeName]core.Node{
-				"a": {Name: "a", BootID: "a1", State: core.NodeOnline}, "b": {Name: "b", BootID: "b1", State: core.NodeOnline, Standby: standby},
-			},
-			Services: map[core.ServiceName]core.Service{"one": {Name: "one", Grant: &core.Grant{Node: "a", BootID: "a1"}}},
-		}}
-	}
-	for standby, want := range map[bool]string{false: "", true: "no other node could run it now; b: standby"} {
-		e := cluster(standby)
-		e.nextHolders()
-		wantProblem(t, "one candidate", e, " next holder of one", want)
-	}
-	e := cluster(false)
-	e.state.Maintenance.On = true
+	e := examined(func(*api.Snapshot) {})
+	e.nextHolders()
+	wantProblem(t, "one candidate", e, " next holder of front", "")
+
+	e = examined(drainB)
+	e.nextHolders()
+	wantProblem(t, "drained", e, " next holder of front", "no other node can run it now: b is drained")
+	wantProblem(t, "drained", e, " next holder of front", "b: standby")
+
+	e = examined(func(s *api.Snapshot) { s.State.Maintenance.On = true })
 	e.nextHolders()
 	wantProblem(t, "in maintenance mode", e, " maintenance", "`keepone maintenance off`")
-	e = cluster(true)
-	e.facts.FromFollower = true
-	if e.nextHolders(); len(e.checks) > 0 {
+
+	e = examined(func(s *api.Snapshot) { s.Facts.FromFollower = true })
+	e.nextHolders()
+	if len(e.checks) > 0 {
 		t.Errorf("only the leader knows the candidates: %+v", e.checks)
 	}
 }
@@ -93,7 +101,7 @@ func TestDoctorHears(t *testing.T) {
 
 func TestDoctorHeartbeats(t *testing.T) {
 	e := examination{
-		state: core.State{Spec: core.Spec{Timing: core.Timing{Suspect: time.Second}}},
+		state: statustest.Healthy().State,
 		facts: api.Facts{
 			View: core.View{Nodes: map[core.NodeName]core.NodeView{
 				"a": {Live: core.LiveOnline}, "b": {Live: core.LiveDown, Silent: 5 * time.Second}, "c": {Live: core.LiveSuspect, OnlyReports: true},
@@ -105,8 +113,8 @@ func TestDoctorHeartbeats(t *testing.T) {
 		e.links(name)
 	}
 	for check, want := range map[string]string{
-		"a heartbeats": "", "a link 1": "", "a link 2": "no heartbeat for 7s: check cable",
-		"b heartbeats": "none for 5s on any link: check its power", "c heartbeats": "UDP port 7481",
+		"a heartbeats": "", "a link 1": "", "a link 2": "no heartbeat on its link 10.0.1.1 for 7.0 s",
+		"b heartbeats": "no heartbeat for 5.0 s. Check its power", "c heartbeats": "UDP port 7481",
 	} {
 		wantProblem(t, "", e, check, want)
 	}
@@ -176,6 +184,7 @@ func TestDoctorVersions(t *testing.T) {
 			state: core.State{Nodes: map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}}},
 			facts: api.Facts{View: core.View{Nodes: nodes}},
 		}
+		e.takeStatus(nil, api.Ceph{})
 		e.versions()
 		wantProblem(t, name, e, " versions", want)
 	}
@@ -183,7 +192,7 @@ func TestDoctorVersions(t *testing.T) {
 	for _, node := range nodes {
 		node.Report.Level = core.Level
 	}
-	check("not finalized", "1 on a, b: run `keepone upgrade finalize`")
+	check("not finalized", "`keepone upgrade finalize`")
 	nodes["b"].Report.GuardVersion = "0"
 	check("an old guard", "0 on the guard of b; 1 on a, b: finish the upgrade")
 	nodes["b"] = core.NodeView{Report: &core.Report{Version: "2"}}
@@ -231,8 +240,8 @@ func TestDoctorFenceDevices(t *testing.T) {
 		state: core.State{Nodes: map[core.NodeName]core.Node{"a": {}, "b": {}}},
 		facts: api.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": {Report: found}}}},
 	}
-	e.devices("node", "b")
-	e.devices("host", "kvm7")
+	e.devices(status.AboutNode("b"))
+	e.devices(status.AboutHost("kvm7"))
 	wantProblem(t, "a node", e, "b fence devices", "it is slow. Replace it")
 	wantProblem(t, "a host", e, "kvm7 fence devices", "an outlet is off")
 }
@@ -258,18 +267,55 @@ func TestDoctorGuard(t *testing.T) {
 	}
 }
 
-// A problem of a kind without a check of its own is a note, so that doctor hides nothing that the status shows.
+// Doctor hides nothing that the status shows, and repeats nothing that a check has reported.
 func TestDoctorNotesOtherProblems(t *testing.T) {
 	kind := &status.Kind{ID: "fan", Rank: status.RankMinor}
-	snapshot := statustest.Healthy()
-	e := examination{state: snapshot.State, facts: snapshot.Facts}
-	e.takeStatus([]status.Feature{{Problems: func(_ api.Snapshot, _ status.Status, list *status.Problems) {
+	fan := status.Feature{Problems: func(_ api.Snapshot, _ status.Status, list *status.Problems) {
 		list.Add(status.Finding{Kind: kind, Subject: status.AboutNode("a"), Title: status.Its("fan has stopped"), Steps: []string{"replace it"}})
-		list.Add(status.Finding{Kind: status.KindBMC, Subject: status.AboutNode("a"), Title: status.Its("BMC fails")})
-	}}}, api.Ceph{})
+	}}
+	e := examined(func(s *api.Snapshot) { s.Facts.BMC = map[core.NodeName]string{"b": "wrong password"} }, fan)
+	e.bmc("b")
+	wantProblem(t, "", e, "b BMC", "its BMC can't be used to fence it: wrong password")
 	e.otherProblems()
-	want := api.Check{Node: "a", What: kind.ID + "/a", OK: true, Note: true, Text: "its fan has stopped. Replace it"}
-	if len(e.checks) != 1 || e.checks[0] != want {
+	want := api.Check{Node: "a", What: "fan/a", OK: true, Note: true, Text: "its fan has stopped. Replace it", Problem: "fan/a"}
+	if len(e.checks) != 2 || e.checks[1] != want {
 		t.Errorf("got %+v", e.checks)
+	}
+}
+
+// The check of a node's BMC passes if one other node can use it. A node that can't is a problem all the same.
+func TestDoctorNotesAProblemThatItsCheckDoesNotSee(t *testing.T) {
+	e := examined(func(s *api.Snapshot) {
+		s.Facts.View.Nodes["w"].Report.BMCs = map[core.NodeName]string{"a": "no route", "b": ""}
+	})
+	e.bmc("a")
+	wantProblem(t, "", e, "a BMC", "")
+	e.otherProblems()
+	if last := e.checks[len(e.checks)-1]; !last.Note || !strings.Contains(last.Text, "w can't use its BMC") {
+		t.Errorf("got %+v", e.checks)
+	}
+}
+
+func TestDoctorChecksTheCertificatesOfAllNodes(t *testing.T) {
+	e := examined(func(s *api.Snapshot) {
+		ends := func(days time.Duration) api.Own {
+			return api.Own{Certificate: api.Validity{Node: s.Facts.At.Add(days * 24 * time.Hour)}}
+		}
+		s.Facts.Own = map[core.NodeName]api.Own{"a": ends(400), "b": ends(10)}
+	})
+	e.certificates()
+	wantProblem(t, "", e, "a certificates", "")
+	wantProblem(t, "", e, "b certificates", "its certificate expires on 2026-03-24")
+}
+
+func TestDoctorSaysWhyANodeHasNotRunItsChecks(t *testing.T) {
+	for want, view := range map[string]core.NodeView{
+		"nothing was checked":        {Live: core.LiveDown},
+		"keeponed is down":           {Live: core.LiveOnline},
+		"sends the leader no report": {Live: core.LiveOnline, Daemon: true},
+	} {
+		e := examined(func(s *api.Snapshot) { s.Facts.View.Nodes["b"] = view })
+		e.daemon("b")
+		wantProblem(t, "", e, "b daemon", want)
 	}
 }

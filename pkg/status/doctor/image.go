@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
@@ -89,20 +90,12 @@ func manySnapshots(image storage.Image) int {
 	return image.Snapshots
 }
 
-// snapshots checks that each service's image has few enough snapshots for the kernel to map it.
+// snapshots checks that each image can get more snapshots.
 func (e *examination) snapshots() {
 	for _, svc := range e.state.Spec.Services {
-		if !storageOf(svc.Volume).inCeph {
-			continue
+		if storageOf(svc.Volume).inCeph {
+			l := line{what: "snapshots of " + string(svc.Name), fine: "the image has room for more"}
+			e.report(l, findings(e.status, status.KindSnapshots, svc.Name)...)
 		}
-		most := 0
-		for _, f := range e.found {
-			most = max(most, f.Ready[svc.Name].Snapshots)
-		}
-		problem := ""
-		if most > 0 {
-			problem = ceph.SnapshotWarning(svc.Volume.Name(), most)
-		}
-		e.add("", fmt.Sprintf("snapshots of %s", svc.Name), problem, "the image has room for more")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -62,12 +63,12 @@ func TestImageProblem(t *testing.T) {
 // TestDoctorCountsSnapshots: doctor warns before no node can map the image.
 func TestDoctorCountsSnapshots(t *testing.T) {
 	for count, fine := range map[int]bool{ceph.ManySnapshots - 1: true, ceph.ManySnapshots: false} {
-		e := examination{
-			state: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}},
-			found: map[core.NodeName]Findings{"a": {Ready: map[core.ServiceName]core.Ready{"one": {Snapshots: manySnapshots(storage.Image{Snapshots: count})}}}},
-		}
+		e := examined(func(s *api.Snapshot) {
+			s.State.Spec.Services[0].Volume = core.VolumeSpec{Pool: "rbd", Image: "one"}
+			s.Facts.View.Nodes["a"].Report.Ready["front"] = core.Ready{OK: true, Snapshots: manySnapshots(storage.Image{Snapshots: count})}
+		})
 		e.snapshots()
-		if len(e.checks) != 1 || e.checks[0].OK != fine || !fine && !strings.Contains(e.checks[0].Text, "rbd/one has 400 snapshots") {
+		if len(e.checks) != 1 || e.checks[0].OK != fine || (!fine && !strings.Contains(e.checks[0].Text, "rbd/one has 400 snapshots")) {
 			t.Errorf("%d snapshots: %+v", count, e.checks)
 		}
 	}

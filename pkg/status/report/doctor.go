@@ -41,7 +41,7 @@ func ToleranceChecks(t status.Tolerance) []api.Check {
 		if len(gap.Machines) > 0 {
 			text = "without " + terminal.Names(gap.Machines, "or") + ": " + text
 		}
-		checks = append(checks, api.Check{What: toleranceCheck, Text: text, Needs: api.NeedsOtherNode})
+		checks = append(checks, api.Check{What: toleranceCheck, Text: text, Problem: status.KindTolerance.ID, Needs: api.NeedsOtherNode})
 	}
 	return checks
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/apparmor"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
-	"github.com/keepone-ha/keepone/pkg/status/doctor"
 )
 
 // Helper is the name of the helper process that executes a Job.
@@ -69,7 +68,7 @@ func Register(d *plugin.Daemon) {
 	// Not WhenCurrent: after a power outage the time until a quorum exists is time to compile.
 	d.Loops = append(d.Loops, k.keep)
 	d.Peers.Handle(methodStatus, k.serve)
-	d.Checks = append(d.Checks, doctor.Check{OfCluster: collector{state: state, call: d.Peers.Call}.checks})
+	d.Checks = append(d.Checks, collector{state: state, call: d.Peers.Call}.checks)
 }
 
 // mountPoints returns where a node would mount the volumes of the services that it may run.
