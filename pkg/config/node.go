@@ -161,7 +161,9 @@ func (n NodeFile) Text() string {
 	w.line("links = %s # one address for each link, the same order on every node", cmp.Or(tomlValue(n.Links), "[]"))
 	// Directories are left out if they have their defaults, because the systemd units and the package need those.
 	defaults := DefaultNode()
-	defaults.Name, defaults.Links, defaults.VolumesDir = n.Name, n.Links, volumesIn(n.DataDir)
+	defaults.Name = n.Name
+	defaults.Links = n.Links
+	defaults.VolumesDir = volumesIn(n.DataDir)
 	tables := nodeFileTables(&n)
 	for i, s := range nodeFileSettings(&defaults).settings {
 		if value := tomlValue(tables[0].settings[i].field.effective()); value != tomlValue(s.field.effective()) {

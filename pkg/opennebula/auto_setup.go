@@ -41,8 +41,11 @@ func KeepsSetUp(s *core.State, service core.ServiceName) bool {
 // this cluster.
 func NeedsSetup(s *core.State, service core.ServiceName) bool {
 	spec := s.Spec.Service(service)
+	if spec == nil || !spec.HasLogin() {
+		return false
+	}
 	_, restarts := Restarts(s, service)
-	return spec != nil && spec.HasLogin() && !spec.Guests.ByHook && !restarts
+	return !spec.Guests.ByHook && !restarts
 }
 
 // autoSetupProblems reports the front-ends that keepone could not set up by itself.

@@ -80,7 +80,8 @@ func rollbackProblems(snapshot api.Snapshot, list *status.Problems) {
 		hasEnded := !state.RollsBack(name) && snapshot.Facts.Now.Sub(service.TurnedBack.At) > rollbackStartTime
 		awaitsComparison := service.TurnedBack.Pending() && service.IsTurnedBack()
 		isGateClosed := state.Level >= core.LevelSafeDefaults
-		if awaitsComparison && hasEnded && (restarts || isGateClosed) {
+		holdsVMsUp := restarts || isGateClosed
+		if awaitsComparison && hasEnded && holdsVMsUp {
 			title := status.Fact("restarts of VMs are suspended until keepone has compared the database with every host")
 			if isGateClosed {
 				title = status.Fact("nobody can start, stop or change a VM until keepone has compared the database with every host")

@@ -45,7 +45,8 @@ var (
 // isShare reports whether other machines may use a file system too. That is assumed of every type that is not known.
 func isShare(m Mount) bool {
 	isKnown := slices.Contains(diskTypes, m.Type) || slices.Contains(kernelTypes, m.Type) || slices.Contains(volatileTypes, m.Type)
-	return !isKnown && m.Path != "" && m.Path != "/" && !isNeverCopied(m.Path)
+	isBelowRoot := m.Path != "" && m.Path != "/"
+	return !isKnown && isBelowRoot && !isNeverCopied(m.Path)
 }
 
 // volatile names the file systems that are neither copied nor shared, and refuses one that contains data of the front-end.

@@ -173,6 +173,8 @@ func (b *loginBatch) deliver(words []string) {
 		return
 	}
 	login := b.logins[number]
-	login.hasResult, login.code, login.output = true, code, strings.Join(words[2:len(words)-1], " ")
+	login.hasResult = true
+	login.code = code
+	login.output = strings.Join(words[2:len(words)-1], " ")
 	close(login.done)
 }

@@ -167,7 +167,8 @@ func (r *Restarter) storeCrashed(ctx context.Context, state *core.State, s *inve
 	next := paceNone
 	for _, crash := range s.crashes.Down {
 		decided, isPlanned := p[crash.VM]
-		if isPlanned && decided.outcome != runsAgain && decided.outcome != leftOff && !s.stopped.has(crash.VM) {
+		isOver := decided.outcome == runsAgain || decided.outcome == leftOff
+		if isPlanned && !isOver && !s.stopped.has(crash.VM) {
 			crash.Restarted = crash.Restarted || decided.command.Starts()
 			row.Down = append(row.Down, crash)
 			next = max(next, paceOf(decided))
@@ -246,7 +247,9 @@ func (r *Restarter) commitCrashed(ctx context.Context, state *core.State, row op
 	}
 	command.Service = r.Service
 	if report != nil {
-		command.EventKind, command.Reason, command.Facts = report.Kind, report.Reason, report.Facts
+		command.EventKind = report.Kind
+		command.Reason = report.Reason
+		command.Facts = report.Facts
 	}
 	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
 	defer cancel()

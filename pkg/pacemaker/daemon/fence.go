@@ -155,7 +155,8 @@ func (f Fencing) clientProof(ctx context.Context, state core.State, r core.Reque
 func (f Fencing) clientScopeNote(ctx context.Context, state core.State, r core.Request) string {
 	for _, name := range state.ServiceNames() {
 		g, writes := state.Services[name].Grant, state.OutsideWrites(name)
-		if g != nil && g.BootID == r.BootID && writes.Any() && state.Spec.ClientScope {
+		isHeldThere := g != nil && g.BootID == r.BootID
+		if isHeldThere && writes.Any() && state.Spec.ClientScope {
 			return fmt.Sprintf("; client scope is not enough, because %s also writes to %s", name, writes)
 		}
 	}

@@ -26,7 +26,9 @@ func OverSSH(name string) Host {
 		argv := ssh.AsOneadmin(name, script, "ServerAliveInterval=5")
 		login := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		var failure bytes.Buffer
-		login.Stdin, login.Stdout, login.Stderr = in, out, &failure
+		login.Stdin = in
+		login.Stdout = out
+		login.Stderr = &failure
 		login.WaitDelay = time.Second // a shared connection of ssh may keep the pipes open
 		err := login.Run()
 		if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
