@@ -103,8 +103,9 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 		return ocf.ErrGeneric, fmt.Errorf("keeponed is dead: %w", err)
 	}
 	// I7: a probe means that Pacemaker has just started. It has lost the attributes, and would stop a healthy service.
-	mustPublish := w.Owed || c.Probe()
-	if mustPublish && h.Healthy && h.Quorum {
+	// That can't wait for a leader, because no further monitor runs in maintenance mode.
+	completesStart := w.Owed && h.Healthy && h.Quorum
+	if completesStart || c.Probe() {
 		if err := n.Publish(ctx, pacemaker.Publish{}); err != nil {
 			return ocf.ErrGeneric, fmt.Errorf("publish node attributes: %w", err)
 		}

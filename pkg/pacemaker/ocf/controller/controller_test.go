@@ -64,6 +64,14 @@ func TestProbeWithoutDaemon(t *testing.T) {
 	expect(t, w, ocf.Stop, ocf.Success, "", "")
 }
 
+// A Pacemaker that was restarted has lost the attributes, and its probe is the only call that says so.
+func TestProbeDuringAnElectionPublishes(t *testing.T) {
+	w := nodetest.New(t)
+	expect(t, w, ocf.Start, ocf.Success, "", published)
+	w.Health.Quorum = false
+	expect(t, w, ocf.Monitor, ocf.Success, "", published, probe)
+}
+
 func TestStartNeedsTheElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := nodetest.New(t)
