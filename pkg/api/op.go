@@ -52,6 +52,14 @@ type Facts struct {
 	Extra    Extra                   `json:"-"`
 }
 
+// LeaderView returns the view of a leader that has confirmed its quorum, and otherwise an empty view.
+func (f Facts) LeaderView() core.View {
+	if !f.Quorum {
+		return core.View{}
+	}
+	return f.View
+}
+
 // AwaitsForecast reports whether Pacemaker's scheduler will have a forecast within seconds.
 func (f Facts) AwaitsForecast() bool { return f.Quorum && whatif.IsTemporary(f.Forecast.Err()) }
 

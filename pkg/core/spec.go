@@ -351,6 +351,8 @@ type FailedProbe struct {
 	WaitsForUnit string `json:",omitempty"`
 	// an operator's work in the container; the restart waits for it
 	WaitsForWork Work `json:",omitzero"`
+	// the volume does not respond, and a restart would not help
+	WaitsForStorage bool `json:",omitempty"`
 }
 
 // RestartSpec limits restarts on the same node.

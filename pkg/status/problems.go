@@ -378,6 +378,8 @@ func (b builder) probeAdvice(svc Service, p core.FailedProbe) (steps []string, w
 		return []string{"repair it in the container. The service is not restarted for this probe"}, false
 	case b.state.Maintenance.On:
 		return []string{"repair it in the container. In maintenance mode keepone restarts nothing", "To turn it off: `keepone maintenance off`"}, false
+	case p.WaitsForStorage:
+		return []string{"check the storage, because its volume does not respond. The service is not restarted, and continues when the storage does"}, false
 	case p.WaitsForWork != core.Work{}:
 		return workAdvice(p.WaitsForWork), false
 	case p.WaitsForUnit != "":

@@ -48,10 +48,11 @@ var features = map[string][]string{
 // only has the packages on which a guarantee rests if all else has failed, and all that they may import. A name that ends
 // with a slash includes the packages below it.
 var only = map[string][]string{
-	"node/release":    {"core", "base/atomicfile"},                                                                                       // I7
-	"node/guard":      {"core", "base/", "node/release"},                                                                                 // I5
-	"node/agent":      {"core", "base/", "driver/lxc/lxcspec", "driver/share", "storage", "node/release", "node/helper", "node/sshgate"}, // I4
-	"cluster/replica": {"core", "base/", "cluster/rpc", "cluster/wire/"},                                                                 // commits, and decides nothing
+	"node/release":    {"core", "base/atomicfile"},                                                                                                     // I7
+	"node/guard":      {"core", "base/", "node/release"},                                                                                               // I5
+	"node/agent":      {"core", "base/", "driver/lxc/lxcspec", "driver/share", "storage", "node/release", "node/helper", "node/sshgate", "node/stall"}, // I4
+	"node/stall":      {"core"},
+	"cluster/replica": {"core", "base/", "cluster/rpc", "cluster/wire/"}, // commits, and decides nothing
 
 	// These do no I/O.
 	"storage/takeover":     {"core", "base/", "storage"},

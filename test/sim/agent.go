@@ -21,6 +21,7 @@ func (d *daemon) newAgent() *agent.Agent {
 	h := agentParts{d}
 	c := agent.Config{
 		Self: d.n.name, BootID: d.n.life, Replica: h, Starter: h, Node: h, Net: h, Prober: h, Leased: d.n.leased,
+		LeaderView:  func(ctx context.Context) core.View { return d.facts(ctx).LeaderView() },
 		Suspended:   func(name core.ServiceName) bool { return d.commands[name] },
 		FindWork:    h.findWork,
 		Shares:      nodeShares{d.n},
@@ -126,11 +127,14 @@ func (agentParts) Announce(context.Context, agent.Announcement, func() bool, fun
 // Probe implements agent.Prober.
 func (h agentParts) Probe(ctx context.Context, svc core.ServiceSpec) error {
 	processOf(ctx).sleep(time.Millisecond)
-	if is := h.d.n.holding(svc.Name); !is.answers() {
+	is := h.d.n.holding(svc.Name)
+	if !is.answers() {
 		return errors.New("connection refused")
-	} else {
-		is.works()
 	}
+	if !is.reads() { // oned reads its database for each call
+		return &agent.ProbeError{Probe: core.ProbeSpec{Kind: "opennebula"}, Cause: core.ProbeTimeout, Reason: "no response"}
+	}
+	is.works()
 	return ctx.Err()
 }
 
@@ -142,7 +146,7 @@ func (h agentParts) findWork(_ context.Context, name core.ServiceName) core.Work
 	return core.Work{Kind: core.WorkShell, Name: "bash"}
 }
 
-// answers reports whether the service answers. One that can't write soon stops answering. One that
+// answers reports whether the service accepts connections. One that
 // shuts down closes its ports first, and its init ends seconds later.
 func (h *holding) answers() bool {
 	return h.executes() && !h.spoilt && !h.withoutInit && h.haltedTurn != h.turn && h.client != nil && !h.client.cut && !h.n.wrong.container.sick && !h.faulty(runFails) && h.n.w.now >= h.startedAt+100*time.Millisecond

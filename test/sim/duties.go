@@ -262,6 +262,9 @@ func (m managerParts) Quorum(ctx context.Context) (leader core.NodeName, quorum 
 	return m.Leader(), quorum
 }
 
+// Facts implements manager.Daemon.
+func (m managerParts) Facts(ctx context.Context) api.Facts { return m.d.facts(ctx) }
+
 // GuardAnswers implements manager.Daemon.
 func (m managerParts) GuardAnswers(context.Context) error {
 	if m.d.n.guard == nil {

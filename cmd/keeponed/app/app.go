@@ -320,6 +320,7 @@ func (a *App) newAgent() *agent.Agent {
 		Node:         Node(a.file.RunDir, func() { wake(a.reportNow) }),
 		Net:          container.Network(a.file.RunDir, func(what string, err error) { a.log.Warn(what, "err", err) }),
 		Prober:       a.prober,
+		LeaderView:   func(ctx context.Context) core.View { return a.requests.Facts(ctx).LeaderView() },
 		PendingUnit:  a.prober.PendingUnit,
 		FindWork:     a.prober.FindWork,
 		Shares:       &container.Shares{},

@@ -138,6 +138,7 @@ type Config struct {
 	Node         Node
 	Net          Net
 	Prober       Prober
+	LeaderView   func(context.Context) core.View              // empty if no leader responds
 	PendingUnit  PendingUnit                                  // nil if units can't be read
 	Claims       Claims                                       // nil without Pacemaker
 	Leased       func(core.ServiceName, core.Epoch) bool      // whether the guard has a live lease

@@ -67,7 +67,8 @@ type testNode struct {
 	checks          int           // number of VolumeFailure calls
 	volumeError     string        // error of the file system
 
-	claimed bool // by Pacemaker
+	view    core.View // of the leader
+	claimed bool      // by Pacemaker
 	waiting chan struct{}
 }
 
@@ -146,6 +147,7 @@ func (b *testNode) agent() *Agent {
 	return New(Config{
 		Self: self, BootID: bootID, Paths: Paths{Run: "/run/keepone", Cgroups: "/sys/fs/cgroup/keepone", Volumes: "/v"},
 		Replica: b, Starter: b, Node: b, Net: b, Prober: b, PendingUnit: b.units, Claims: b,
+		LeaderView:  func(context.Context) core.View { b.mu.Lock(); defer b.mu.Unlock(); return b.view },
 		Leased:      func(core.ServiceName, core.Epoch) bool { b.mu.Lock(); defer b.mu.Unlock(); return b.leased },
 		StartFailed: func() { b.mu.Lock(); defer b.mu.Unlock(); b.storageChecks++ },
 		Log:         slog.New(slog.DiscardHandler),

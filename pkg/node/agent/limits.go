@@ -12,15 +12,14 @@ import (
 
 // The timeouts for a service that fails its probes. docs/settings.md lists them.
 const (
-	// noResponseTimeout is the timeout for a service that accepts connections and does not respond. After the loss
-	// of a node with an OSD, Ceph stops writes for up to 30 s, and databases wait for them. A restarted service
-	// would wait on the same volume.
+	// noResponseTimeout is the timeout for a service that accepts connections and does not respond. oned pauses
+	// during the upload of an image, and while its database is copied.
 	noResponseTimeout = 45 * time.Second
 	// unitTimeout is the timeout for a container whose init is stopping or starting a unit. It is systemd's
 	// default timeout for a stop, and for a start. A restart may need both.
 	unitTimeout = 90 * time.Second
-	// initQueryTimeout is the timeout for one query to that init. It delays the restart of a service that has failed.
-	initQueryTimeout = 3 * time.Second
+	// queryTimeout is the timeout for one query to that init, or to the leader. It delays the restart of a service that has failed.
+	queryTimeout = 3 * time.Second
 )
 
 // ProbeError is a failed probe. An error of another type counts as a wrong response.
@@ -55,6 +54,7 @@ type streak struct {
 	waitingSince time.Time // start of that wait; zero if no wait
 	stopping     bool      // the unit was being stopped during that wait, so its start follows
 	overdueSince time.Time // when the limits were first exceeded, see delayingWork
+	stall        stallWatch
 }
 
 func (s *streak) add(err error, now time.Time) {
@@ -93,7 +93,7 @@ func (r *runner) busyUnit(ctx context.Context, s *streak) string {
 	if r.cfg.PendingUnit == nil || waitedEnough {
 		return ""
 	}
-	ctx, cancel := clock.WithTimeout(ctx, initQueryTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	unit := r.cfg.PendingUnit(ctx, r.name)
 	if unit.Name != "" && s.waitingSince.IsZero() {

@@ -41,7 +41,7 @@ func TestLimits(t *testing.T) {
 		"its unit never finishes starting":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service"}, want: unitTimeout + 3*probing},
 		"its unit needs 90 s to stop, and starts": {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service", Stopping: true}, well: 120 * time.Second, want: never},
 		"its unit never finishes stopping":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service", Stopping: true}, want: 2*unitTimeout + 3*probing},
-		"dead, in a container that hangs":         {health: because(core.ProbeRefused), deaf: true, want: 3*probing + initQueryTimeout},
+		"dead, in a container that hangs":         {health: because(core.ProbeRefused), deaf: true, want: 3*probing + queryTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestMaintenanceBeginsAtLimit(t *testing.T) {
 		b.health, b.hung = because(core.ProbeRefused), true
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := b.start(ctx)
-		time.Sleep(3*probing + initQueryTimeout/2)
+		time.Sleep(3*probing + queryTimeout/2)
 		b.commit(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour, By: "test"})
 		time.Sleep(10 * probing)
 		cancel()

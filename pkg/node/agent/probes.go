@@ -60,12 +60,13 @@ func (r *runner) recordProbe(ctx context.Context, err error, unit, over string) 
 	r.logProbe(was, r.probed.restarting)
 }
 
-// recordWork adds to the last result of the probes that the restart waits for an operator's work.
-func (r *runner) recordWork(work core.Work) {
+// recordDelay adds to the last result of the probes that the restart waits for an operator's work, or for the storage.
+func (r *runner) recordDelay(work core.Work, waitsForStorage bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.probed.restarting != nil {
 		r.probed.restarting.WaitsForWork = work
+		r.probed.restarting.WaitsForStorage = waitsForStorage
 	}
 }
 

@@ -36,7 +36,7 @@ func (r *runner) currentWork(ctx context.Context, spec core.ServiceSpec) core.Wo
 	if clock.Now(ctx).Before(s.nextLook) {
 		return s.work
 	}
-	bounded, cancel := clock.WithTimeout(ctx, initQueryTimeout)
+	bounded, cancel := clock.WithTimeout(ctx, queryTimeout)
 	found := r.cfg.FindWork(bounded, r.name)
 	cancel()
 	now := clock.Now(ctx)

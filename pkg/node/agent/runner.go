@@ -32,8 +32,8 @@ type runner struct {
 	log  *slog.Logger
 
 	announcing  announcement
-	volumeCheck *volumeCheck // the last one; nil if none yet
-	writingBack atomic.Bool
+	volumeCheck *volumeCheck              // the last one; nil if none yet
+	writingBack atomic.Pointer[time.Time] // when the running write-back began; nil if none runs
 	reboots     reboots
 	failedStart failedStart
 	adopted     adoptedStart

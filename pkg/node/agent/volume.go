@@ -13,7 +13,8 @@ import (
 // volumeCheck is a check of a service's volume. It takes up to 21 s while storage hangs, so it runs concurrently
 // with the runner.
 type volumeCheck struct {
-	epoch   core.Epoch    // of the volume's activation
+	epoch   core.Epoch // of the volume's activation
+	began   time.Time
 	ended   chan struct{} // closed when the check has finished
 	problem string        // result: what is certainly wrong with the volume
 	cancel  context.CancelFunc
@@ -36,7 +37,7 @@ func (r *runner) checkVolume(ctx context.Context, here release.Record) *volumeCh
 	if r.volumeCheck != nil && !r.volumeCheck.done() {
 		return r.volumeCheck
 	}
-	l := &volumeCheck{epoch: here.Epoch, ended: make(chan struct{})}
+	l := &volumeCheck{epoch: here.Epoch, began: clock.Now(ctx), ended: make(chan struct{})}
 	ctx, l.cancel = clock.WithCancel(ctx)
 	l.join = goBounded(ctx, func(ctx context.Context) {
 		l.problem = r.volumeProblem(ctx, here)
@@ -52,11 +53,12 @@ func (r *runner) checkVolume(ctx context.Context, here release.Record) *volumeCh
 // writeBack writes back the volume, unless that is still in progress: it may take as long as the storage
 // hangs. Nothing waits for it (I7).
 func (r *runner) writeBack(ctx context.Context, here release.Record) {
-	if !r.writingBack.CompareAndSwap(false, true) {
+	began := clock.Now(ctx)
+	if !r.writingBack.CompareAndSwap(nil, &began) {
 		return
 	}
 	goBounded(ctx, func(ctx context.Context) {
-		defer r.writingBack.Store(false)
+		defer r.writingBack.Store(nil)
 		if err := r.cfg.Node.WriteBack(ctx, here); err != nil && ctx.Err() == nil && !errors.Is(err, release.ErrNotMounted) {
 			r.log.Warn("can't write back the volume", "epoch", here.Epoch, "err", err)
 		}

@@ -48,7 +48,7 @@ func TestHangingVolumeDelaysNothing(t *testing.T) {
 	}
 }
 
-// TestProbesDuringHangingVolumeCheck: a front-end that stops answering while its storage hangs is
+// TestProbesDuringHangingVolumeCheck: a front-end that dies while its storage hangs is
 // restarted, and the volume is checked again and again.
 func TestProbesDuringHangingVolumeCheck(t *testing.T) {
 	bubble(t, func(t *testing.T) {

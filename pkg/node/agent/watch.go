@@ -45,7 +45,9 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 	probes := clock.Now(ctx).Add(probeInterval(spec.WithProbes(false)))
 	nextVolumeCheck := clock.Now(ctx).Add(volumeEvery)
 	failures, found := 0, streak{} // in a row, outside maintenance mode
-	var stopped time.Time          // start of another program's stop
+	// Pacemaker's own monitor decides whether the volume or the service has failed.
+	isManaged := state.Spec.Manager == core.ManagerPacemaker
+	var stopped time.Time // start of another program's stop
 	skipsForPause := func() bool {
 		if !r.followPause(ctx, *spec, here) {
 			return false
@@ -60,7 +62,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		if r.superseded(now, grant, here) {
 			return 0
 		}
-		if why := r.checkedProblem(here); why != "" {
+		if why := r.checkedProblem(here); why != "" && !isManaged {
 			return r.abandon(ctx, now, grant, here, why)
 		}
 		spec = withRunningAddresses(now.Spec.Service(r.name), here) // its probes or a password may have changed
@@ -81,7 +83,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		case which == 2:
 			continue
 		case next.Equal(nextVolumeCheck):
-			if state.Spec.Manager != core.ManagerPacemaker { // Pacemaker's own monitor checks it
+			if !isManaged || failures > 0 { // under Pacemaker the check only tells whether the probes fail because of a stall
 				r.checkVolume(ctx, here)
 			}
 			r.writeBack(watching, here)
@@ -148,7 +150,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		if suspended {
 			failures = 0 // no restart while an operator works in the container, nor right afterwards
 		}
-		if suspended || state.Spec.Manager == core.ManagerPacemaker { // Pacemaker's own monitor decides
+		if suspended || isManaged {
 			continue
 		}
 		if why != "" && r.isShuttingDown(here) {
@@ -166,22 +168,34 @@ func (r *runner) countFailure(ctx context.Context, spec core.ServiceSpec, found 
 	found.add(err, clock.Now(ctx))
 	r.killSuspended(spec, found)
 	var work core.Work
-	if found.exceeds(spec, clock.Now(ctx)) {
-		found.unit = r.busyUnit(ctx, found)
-		if found.unit == "" {
-			work = r.delayingWork(ctx, spec, found)
-		}
-		switch {
-		case found.unit != "":
-			found.reset()
-		case work == core.Work{}:
-			over = fmt.Sprintf("%d probes failed in a row: %v", found.total, err)
-		}
+	storage := r.stallVerdict(ctx, &found.stall, err)
+	switch {
+	case storage == stallDelays:
+		found.reset()
+	case storage == stallFails:
+		over = fmt.Sprintf("its volume does not respond on this node, and %d probes failed in a row: %v", found.total, err)
+	case found.exceeds(spec, clock.Now(ctx)):
+		work, over = r.verdict(ctx, spec, found, err)
 	}
 	r.recordProbe(ctx, err, found.unit, over)
-	r.recordWork(work)
+	r.recordDelay(work, storage == stallDelays)
 	r.setState(core.RunRunning, fmt.Sprintf("running; its probes fail: %v", err))
 	return over
+}
+
+// verdict returns why a run that has reached its limits has failed. The reason is empty if the restart waits for a unit
+// of the container, or for the work that verdict returns.
+func (r *runner) verdict(ctx context.Context, spec core.ServiceSpec, found *streak, err error) (work core.Work, over string) {
+	found.unit = r.busyUnit(ctx, found)
+	if found.unit != "" {
+		found.reset()
+		return core.Work{}, ""
+	}
+	work = r.delayingWork(ctx, spec, found)
+	if work != (core.Work{}) {
+		return work, ""
+	}
+	return core.Work{}, fmt.Sprintf("%d probes failed in a row: %v", found.total, err)
 }
 
 // withRunningAddresses returns the service with the addresses that its run was started with. New

@@ -8,6 +8,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
@@ -55,6 +56,8 @@ type Daemon interface {
 	Current() <-chan struct{}
 	// Quorum returns the leader, and whether it responded and has a quorum.
 	Quorum(context.Context) (leader core.NodeName, quorum bool)
+	// Facts returns what the leader sees, or this node if no leader responds.
+	Facts(context.Context) api.Facts
 	// GuardAnswers returns an error if keepone-guard does not respond.
 	GuardAnswers(context.Context) error
 	// Report sends this node's report to the leader now.

@@ -10,12 +10,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
+	"github.com/keepone-ha/keepone/pkg/node/stall"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
-
-// maxHang is how long a volume may hang before Pacemaker stops its service. It is longer than Ceph
-// needs to replace a dead OSD (about 20 s), and as long as the kernel tries a request again.
-const maxHang = time.Minute
 
 // Probe serves the monitor action of a service on this node.
 func (n *Node) Probe(ctx context.Context, ask pacemaker.Probe) (pacemaker.Probed, error) {
@@ -67,7 +64,7 @@ func (n *Node) probesFailed(ctx context.Context, spec core.ServiceSpec) string {
 }
 
 // volumeProblem returns what is wrong with the service's volume here. A volume that hangs is a
-// problem only after maxHang.
+// problem only if a stop would help, see package stall.
 func (n *Node) volumeProblem(ctx context.Context, service core.ServiceName) (reason string, hangs bool) {
 	if !n.Holds(service) {
 		return "this node does not hold the service: its storage clients are cut off", false
@@ -85,38 +82,39 @@ func (n *Node) volumeProblem(ctx context.Context, service core.ServiceName) (rea
 		n.hangs.ended(service)
 		return "", true
 	}
-	if n.hangs.lasts(service, record.Epoch, clock.Now(ctx)) < maxHang {
+	view := n.Daemon.Facts(ctx).LeaderView()
+	if !n.hangs.isFailure(n.Replica.State(), view, service, record.Epoch, clock.Now(ctx)) {
 		return "", true
 	}
 	return reason, true
 }
 
-// hangs records since when each volume has not responded.
+// hangs records the volumes that do not respond.
 type hangs struct {
-	mu    sync.Mutex
-	since map[core.ServiceName]hang
+	mu      sync.Mutex
+	current map[core.ServiceName]*hang
 }
 
 type hang struct {
+	stall.Stall
 	epoch core.Epoch
-	since time.Time
 }
 
 func (h *hangs) ended(service core.ServiceName) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.since, service)
+	delete(h.current, service)
 }
 
-// lasts returns for how long the volume of one grant has not responded.
-func (h *hangs) lasts(service core.ServiceName, epoch core.Epoch, now time.Time) time.Duration {
+// isFailure records that the volume of a grant does not respond, and reports whether its service should be stopped.
+func (h *hangs) isFailure(state core.State, view core.View, service core.ServiceName, epoch core.Epoch, now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.since == nil {
-		h.since = map[core.ServiceName]hang{}
+	if h.current == nil {
+		h.current = map[core.ServiceName]*hang{}
 	}
-	if h.since[service].epoch != epoch {
-		h.since[service] = hang{epoch, now}
+	if known := h.current[service]; known == nil || known.epoch != epoch {
+		h.current[service] = &hang{epoch: epoch}
 	}
-	return now.Sub(h.since[service].since)
+	return h.current[service].IsFailure(state, view, service, now)
 }

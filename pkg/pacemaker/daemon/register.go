@@ -132,6 +132,8 @@ func (p parts) Current() <-chan struct{}               { return p.d.Requests.Cur
 func (p parts) Report()                                { p.d.ReportNow() }
 func (parts) Now() boottime.Time                       { return boottime.Now() }
 
+func (p parts) Facts(ctx context.Context) api.Facts { return p.d.Requests.Facts(ctx) }
+
 func (p parts) Quorum(ctx context.Context) (leader core.NodeName, quorum bool) {
 	seen := p.d.Requests.Facts(ctx)
 	return seen.Leader, seen.Quorum

@@ -1,5 +1,5 @@
 // Package collect collects what `keepone status` shows besides State: the leader's view of the nodes, and
-// what the nodes report about themselves. No decision depends on it.
+// what the nodes report about themselves. No guarantee depends on it.
 package collect
 
 import (
