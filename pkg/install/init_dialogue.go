@@ -158,7 +158,10 @@ func (f *firstNode) ask(ctx context.Context) error {
 		f.c.Show("\n")
 	}
 	f.plan.service, err = f.describeService(ctx)
-	return err
+	if err != nil || f.plan.service == nil {
+		return err
+	}
+	return f.machine.OpenBridge(ctx, f.plan.node, *f.plan.service)
 }
 
 func checkName(name string) error {

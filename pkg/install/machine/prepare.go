@@ -29,6 +29,11 @@ func (m *Machine) Prepare(ctx context.Context, node core.NodeSpec, cluster core.
 	if err := m.openFirewall(ctx, node.Links); err != nil {
 		return err
 	}
+	for _, service := range cluster.Services {
+		if err := m.OpenBridge(ctx, node, service); err != nil {
+			return err
+		}
+	}
 	if synced := doctor.ClockSynced(); synced != nil && !*synced {
 		m.c.Notice("This node's clock is not synchronised, which Ceph's monitors need. See `timedatectl`, and install chrony if it shows no NTP service.")
 	}
@@ -101,6 +106,34 @@ func (m *Machine) openFirewall(ctx context.Context, links []netip.Addr) error {
 	}
 	if err := (firewall.Host{}).Open(ctx, tool, closed); err != nil {
 		m.c.Notice("%v. The other nodes must reach %s.", err, ports)
+	}
+	return nil
+}
+
+// OpenBridge offers to let the traffic of a service pass ufw, whose default drops what crosses a bridge.
+func (m *Machine) OpenBridge(ctx context.Context, node core.NodeSpec, service core.ServiceSpec) error {
+	isExcluded := len(service.Nodes) > 0 && !slices.Contains(service.Nodes, node.Name)
+	if node.Witness || isExcluded || service.Network.Bridge == "" {
+		return nil
+	}
+	var addresses []netip.Addr
+	for _, prefix := range service.Network.Addresses {
+		addresses = append(addresses, prefix.Addr())
+	}
+	closed, err := firewall.Host{}.ClosedByUFW(ctx, service.Network.Bridge, addresses)
+	if err != nil {
+		m.c.Notice("%v. The firewall must let the traffic of %s cross %s.", err, service.Name, service.Network.Bridge)
+	}
+	for _, addr := range closed {
+		agreed, err := m.a.Agree(ctx, "open-firewall", fmt.Sprintf("Open this node's firewall (ufw) for the traffic of %s at %s?", service.Name, addr))
+		if err != nil {
+			return err
+		}
+		if !agreed {
+			m.c.Notice("Nobody would reach %s on this node. To change that, run `ufw route allow to %s` and `ufw route allow from %[2]s`.", service.Name, addr)
+		} else if err := (firewall.Host{}).OpenRoutes(ctx, addr); err != nil {
+			m.c.Notice("%v. Nobody would reach %s on this node.", err, service.Name)
+		}
 	}
 	return nil
 }

@@ -79,7 +79,41 @@ func (h Host) rules(ctx context.Context, list ...string) (ruleset, error) {
 	if err != nil {
 		return ruleset{}, fmt.Errorf("read the firewall's rules: %w", err)
 	}
-	return parseRules([]byte(text))
+	rules, err := parseRules([]byte(text))
+	if err != nil {
+		return ruleset{}, err
+	}
+	h.addConnectionStates(ctx, rules)
+	return rules, nil
+}
+
+// ClosedByUFW returns the addresses behind a bridge that ufw cuts off once the kernel filters bridges. OpenNebula's package for
+// KVM hosts enables that, possibly later.
+func (h Host) ClosedByUFW(ctx context.Context, bridge string, addresses []netip.Addr) ([]netip.Addr, error) {
+	if h.tool(ctx) != UFW {
+		return nil, nil
+	}
+	rules, err := h.rules(ctx, "nft", "-j", "list", "ruleset")
+	if err != nil {
+		return nil, err
+	}
+	var closed []netip.Addr
+	for _, addr := range addresses {
+		if addr.Is4() && rules.dropsBridged(bridged{bridge: bridge, to: addr, asRouted: true}) != "" {
+			closed = append(closed, addr)
+		}
+	}
+	return closed, nil
+}
+
+// OpenRoutes makes ufw pass all packets to and from an address behind a bridge, now and after later boots. It can be repeated.
+func (h Host) OpenRoutes(ctx context.Context, addr netip.Addr) error {
+	for _, direction := range []string{"to", "from"} {
+		if _, err := h.call(ctx, "ufw", "route", "allow", direction, addr.String()); err != nil {
+			return fmt.Errorf("open the firewall for %s: %w", addr, err)
+		}
+	}
+	return nil
 }
 
 // filtersBridge reports whether br_netfilter passes a bridge's IPv4 packets through the rules for routed

@@ -35,8 +35,9 @@ func (v vlanChecks) DropProblem(ctx context.Context, bridge string, addr netip.A
 	if chain == "" || err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("the node's firewall drops all connections that cross %s (%s): with Docker run `iptables -I DOCKER-USER -i %[1]s -o %[1]s -j ACCEPT`, "+
-		"otherwise allow them in that chain", bridge, chain), nil
+	return fmt.Sprintf("the node's firewall drops all connections that cross %s (%s): "+
+		"with ufw run `ufw route allow to %s` and `ufw route allow from %[3]s`, "+
+		"with Docker `iptables -I DOCKER-USER -i %[1]s -o %[1]s -j ACCEPT`, otherwise allow them in that chain", bridge, chain, addr), nil
 }
 
 func (v vlanChecks) Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) {
