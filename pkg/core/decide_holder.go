@@ -135,16 +135,7 @@ func (d *decider) moveDestinations(svc Service) []NodeName {
 	found, why := d.candidates(svc, svc.Grant.Node)
 	if to := svc.Move.To; to != "" {
 		found = keepOnly(found, to)
-		why = fmt.Sprintf("%s: %s", to, d.ineligibleReason(svc, to))
-	}
-	if d.v.UplinkOf(svc.Grant.Node, svc.Name).Problem == "" { // clients reach it, and must do so after the move
-		found = slices.DeleteFunc(found, func(name NodeName) bool {
-			lost := d.v.UplinkOf(name, svc.Name).Problem
-			if lost != "" {
-				why = fmt.Sprintf("clients could not reach it on %s: %s", name, lost)
-			}
-			return lost != ""
-		})
+		why = fmt.Sprintf("%s: %s", to, d.vetoReason(svc, svc.Grant.Node, to))
 	}
 	if len(found) == 0 && d.v.Settled {
 		d.propose(AnswerRequest{Request: svc.Move.Request, State: RequestRefused, Answer: "no node can take over: " + why})

@@ -94,7 +94,7 @@ func (d *decider) candidates(svc Service, without NodeName) (found []NodeName, w
 		if node.Witness || node.Name == without {
 			continue
 		}
-		if reason := d.ineligibleReason(svc, node.Name); reason != "" {
+		if reason := d.vetoReason(svc, without, node.Name); reason != "" {
 			whys[reason] = append(whys[reason], string(node.Name))
 			continue
 		}
@@ -120,6 +120,14 @@ func joinReasons(whys map[string][]string) string {
 	}
 	slices.Sort(list)
 	return strings.Join(list, "; ")
+}
+
+// vetoReason returns why the service must not move from one node to another now, or "". from may be empty.
+func (d *decider) vetoReason(svc Service, from, to NodeName) string {
+	if reason := d.ineligibleReason(svc, to); reason != "" {
+		return reason
+	}
+	return d.v.UnreachableAfterMove(svc.Name, from, to)
 }
 
 // ineligibleReason returns why the node can't take the service now, or "".
@@ -312,7 +320,7 @@ func Candidates(s State, v View, now Time, service ServiceName, without NodeName
 	found, _ = d.candidates(svc, without)
 	vetoes = map[NodeName]string{}
 	for _, node := range s.Spec.Nodes {
-		if why := d.ineligibleReason(svc, node.Name); why != "" && !node.Witness && node.Name != without {
+		if why := d.vetoReason(svc, without, node.Name); why != "" && !node.Witness && node.Name != without {
 			vetoes[node.Name] = why
 		}
 	}

@@ -75,7 +75,7 @@ func NewProblems(s State, v View, now Time) []AddEvent {
 	for _, name := range s.ServiceNames() {
 		if g := s.Services[name].Grant; g != nil && (g.Phase == PhaseRunning || g.Phase == PhasePromoted) {
 			current.checkStorage(s, v, name, now)
-			current.checkNetwork(s, v, name)
+			current.checkNetwork(s, v, name, now)
 		}
 	}
 	histories := s.problemHistories(now)
@@ -205,14 +205,17 @@ func (s *State) mayAwaitRelease(name NodeName, now Time) bool {
 
 // checkNetwork records whether the holder is connected to the service's network. It checks the other nodes too, so that
 // the end of a problem is recorded even if the service has moved meanwhile.
-func (f findings) checkNetwork(s State, v View, service ServiceName) {
+func (f findings) checkNetwork(s State, v View, service ServiceName, now Time) {
+	grant := s.Services[service].Grant
+	hasJustStarted := now.Sub(grant.Since) < 2*unreachedAfter
 	for _, name := range s.NodeNames() {
 		at := problemKey{service: service, node: name, network: true}
 		switch u := v.UplinkOf(name, service); {
 		case u.For == 0: // not known
+		case u.Problem == "" && hasJustStarted && name != grant.Node && !u.Address.Reached: // the nodes can't be compared yet
 		case u.Problem == "":
 			f.resolved[at] = finding{what: WhatNetworkRestored, text: networkBack}
-		case s.Services[service].Grant.Node == name:
+		case grant.Node == name:
 			f.problems[at] = finding{what: WhatNetworkLost, text: networkLost, detail: u.Problem}
 		}
 	}

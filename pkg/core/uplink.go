@@ -10,10 +10,6 @@ import (
 // moves. It is longer than the reboot of a switch, which takes one to three minutes.
 const DefaultMoveAfter = 4 * time.Minute
 
-// unreachedAfter is how long the service's address may be unreachable from every other node before that is
-// a problem. A service that has just moved is announced within that time.
-const unreachedAfter = 15 * time.Second
-
 // Uplink is a node's connection to the network of a service, over the bridge that the container uses
 // there.
 type Uplink struct {
@@ -24,33 +20,22 @@ type Uplink struct {
 	// Unreached is how long the service's address has been unreachable from this node, which reached it
 	// before. 0: it is reachable, it never was, or this node is the holder.
 	Unreached time.Duration `json:",omitempty"`
+	Address   AddressCheck  `json:",omitzero"`
+
+	// Inferred says how View.UplinkOf has found the problem. A node never reports it.
+	Inferred Inference `json:"-"`
 }
 
 // Same reports whether two reports of a connection differ at most in their durations.
 func (u Uplink) Same(o Uplink) bool {
-	return u.Problem == o.Problem && u.Gateway == o.Gateway && (u.Unreached == 0) == (o.Unreached == 0)
+	return u.withoutDurations() == o.withoutDurations()
 }
 
-// UplinkOf returns the connection that the node reports.
-func (v View) UplinkOf(node NodeName, service ServiceName) Uplink {
-	if r := v.Nodes[node].Report; r != nil {
-		return r.Uplinks[service]
-	}
-	return Uplink{}
-}
-
-// MissesGateway reports whether the service's gateway has never responded to the node, but responds to others.
-// The node's bridge may be connected to the wrong network.
-func (v View) MissesGateway(node NodeName, service ServiceName) bool {
-	if u := v.UplinkOf(node, service); u.For == 0 || u.Gateway {
-		return false
-	}
-	for name := range v.Nodes {
-		if u := v.UplinkOf(name, service); u.Gateway && u.Problem == "" {
-			return true
-		}
-	}
-	return false
+func (u Uplink) withoutDurations() Uplink {
+	u.For = 0
+	u.Unreached = min(u.Unreached, 1)
+	u.Address.Missed = min(u.Address.Missed, 1)
+	return u
 }
 
 // networkRank orders candidates by their connection to the service's network, best first.
@@ -78,6 +63,10 @@ func (d *decider) connectedNodes(svc Service, from NodeName) []NodeName {
 	if lost.Problem == "" {
 		return nil
 	}
+	// I10: if the service has worked on this node, the other nodes may be the ones that are cut off from its clients.
+	if lost.Inferred == NobodyReachesIt && !d.v.wasLostByMove(svc) {
+		return nil
+	}
 	found, _ := d.candidates(svc, from)
 	return slices.DeleteFunc(found, func(name NodeName) bool {
 		failedThere := svc.AvoidUntil[name] > d.now
@@ -97,8 +86,11 @@ func (u Uplink) canReplace(lost Uplink) bool {
 // loss and the other node's connection must have lasted for MoveLimit, because the ports of a rebooted switch
 // come back one by one.
 func (d *decider) timeUntilMove(svc Service, from, to NodeName) time.Duration {
-	shorter := min(d.v.UplinkOf(from, svc.Name).For, d.v.UplinkOf(to, svc.Name).For)
-	return max(0, d.s.Spec.Service(svc.Name).MoveLimit()-shorter)
+	lost, limit := d.v.UplinkOf(from, svc.Name), d.s.Spec.Service(svc.Name).MoveLimit()
+	if lost.Inferred == NobodyReachesIt {
+		limit = min(limit, goBackAfter)
+	}
+	return max(0, limit-min(lost.For, d.v.UplinkOf(to, svc.Name).For))
 }
 
 // betterConnected returns the nodes on which the service should run, best first, because clients
@@ -164,31 +156,9 @@ func NetworkMove(s State, v View, now Time, service ServiceName) (to NodeName, i
 	return to, in
 }
 
-// Unreached reports whether no other node reaches a running service, although they are connected to
-// its network and reached it before.
-func Unreached(s State, v View, now Time, service ServiceName) bool {
-	g := s.Services[service].Grant
-	if g == nil || g.Phase != PhaseRunning || now.Sub(g.Since) < unreachedAfter {
-		return false
-	}
-	unreached := false
-	for _, name := range s.NodeNames() {
-		u := v.UplinkOf(name, service)
-		isConnected := u != (Uplink{}) && u.Problem == ""
-		switch {
-		case name == g.Node || v.Nodes[name].Live != LiveOnline || !isConnected: // this node can't tell
-		case u.Unreached < unreachedAfter:
-			return false
-		default:
-			unreached = true
-		}
-	}
-	return unreached
-}
-
 // MaybeCutOff returns why the holder of a running service may have lost the service's network, or "". In that case,
 // hosts that the service can't reach may be healthy.
-func MaybeCutOff(s State, v View, now Time, service ServiceName) string {
+func MaybeCutOff(s State, v View, service ServiceName) string {
 	spec, g := s.Spec.Service(service), s.Services[service].Grant
 	if spec == nil || g == nil || spec.Network.Bridge == "" {
 		return ""
@@ -198,8 +168,6 @@ func MaybeCutOff(s State, v View, now Time, service ServiceName) string {
 		return "its connection is not known yet"
 	case u.Problem != "":
 		return u.Problem
-	case Unreached(s, v, now, service):
-		return "no other node reaches the address of " + string(service)
 	}
 	return ""
 }

@@ -155,11 +155,12 @@ func TestUnreached(t *testing.T) {
 	}{
 		{silent, silent, true}, {silent, connected, false}, {silent, cut, true}, {cut, cut, false}, {silent, Uplink{}, true}, {Uplink{}, Uplink{}, false},
 	} {
-		if got := Unreached(s, connections(s, c.a, connected, c.c), s.Now, "one"); got != c.want {
+		if got := connections(s, c.a, connected, c.c).UplinkOf("b", "one").Inferred == NobodyReachesIt; got != c.want {
 			t.Errorf("a %+v, c %+v: %t", c.a, c.c, got)
 		}
 	}
-	if Unreached(testState(t), connections(s, silent, connected, silent), testState(t).Now, "one") {
+	silent.Unreached = unreachedAfter - time.Second
+	if connections(s, silent, connected, silent).UplinkOf("b", "one").Problem != "" {
 		t.Error("a service that has just started")
 	}
 }
@@ -215,7 +216,7 @@ func TestMoveKeepsNetwork(t *testing.T) {
 			got = ordered[0].To
 		}
 		answers := decided[AnswerRequest](s, v)
-		refused := len(answers) > 0 && strings.Contains(answers[0].Answer, "clients could not reach it")
+		refused := len(answers) > 0 && strings.Contains(answers[0].Answer, "clients could not reach the service there")
 		if got != c.want || refused != (c.want == "") {
 			t.Errorf("%s: moves to %q, %+v", name, got, answers)
 		}

@@ -123,12 +123,16 @@ func CannotFence(s *core.State, node core.NodeName, service core.ServiceName, re
 }
 
 // LostNetwork returns the finding for a node that has no connection to the network of a service.
-func LostNetwork(node core.NodeName, service core.ServiceName, reason string) Finding {
+func LostNetwork(node core.NodeName, service core.ServiceName, uplink core.Uplink) Finding {
+	step := "check the cable, the switch and the bridge"
+	if uplink.Inferred != core.NotInferred {
+		step = checkPort
+	}
 	return Finding{
 		Kind: KindNetwork, Subject: AboutNode(node),
 		Title: It("has lost the network of %s", service),
-		Cause: reason,
-		Steps: []string{"check the cable, the switch and the bridge" + avoidedUntilThen(service)},
+		Cause: uplink.Problem,
+		Steps: []string{step + avoidedUntilThen(service)},
 	}
 }
 

@@ -43,14 +43,17 @@ func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 	}
 	lost := b.facts.View.UplinkOf(holder, name)
 	switch {
+	case lost.Inferred == core.NobodyReachesIt:
+		f.Title = Fact("no other node reaches its address %s, although %s has its network", strings.Join(svc.Addresses, ", "), holder)
+		if to, _ := core.NetworkMove(b.state, b.facts.View, b.facts.Now, name); to != "" {
+			f.Steps = b.networkAdvice(svc, nodes)
+		}
 	case lost.Problem != "":
 		f.Title = Its("network is lost on %s", holder).For(lost.For.Seconds())
 		f.Cause = lost.Problem
 		f.Steps = b.networkAdvice(svc, nodes)
 	case b.facts.View.MissesGateway(holder, name):
 		f.Title = Its("gateway has never responded to %s, but responds to other nodes", holder)
-	case core.Unreached(b.state, b.facts.View, b.facts.Now, name):
-		f.Title = Fact("no other node reaches its address %s, although %s has its network", strings.Join(svc.Addresses, ", "), holder)
 	default:
 		return
 	}
@@ -110,7 +113,7 @@ func (b builder) uplinkProblems(node Node, s Status) []Finding {
 		switch {
 		case isHolder(s, node.Name, u.Service): // reported as a problem of the service
 		case !u.Connected && !allLost(s.Nodes, u.Service):
-			list = append(list, LostNetwork(name, service, u.Reason))
+			list = append(list, LostNetwork(name, service, b.facts.View.UplinkOf(name, service)))
 		case u.Connected && b.facts.View.MissesGateway(name, service):
 			list = append(list, Finding{
 				Kind: KindNetwork, Subject: AboutNode(name),

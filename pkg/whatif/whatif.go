@@ -220,10 +220,23 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 	}
 	o.endUnlessEmpty(w.endReason(a.Halted))
 	w.applyManager(&o)
+	if why := v.UnreachableAfterMove(name, w.loss.Node, o.destination()); o.Held && o.Missing == "" && why != "" {
+		o.Missing = fmt.Sprintf("it would start on %s as a last resort, but %s", o.destination(), why)
+		o.Holder, o.Running = "", false
+	}
 	if !o.Held && o.Running {
 		o.CephWait = w.cephOutageTime()
 	}
 	return o
+}
+
+// destination returns the node that would run the service after the loss, or "". Under Pacemaker the simulation ends
+// before the start.
+func (o *Outcome) destination() core.NodeName {
+	if o.Holder == "" && len(o.Candidates) > 0 {
+		return o.Candidates[0]
+	}
+	return o.Holder
 }
 
 // endUnlessEmpty records why a service that runs on another machine than the lost one would go down.

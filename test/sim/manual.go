@@ -59,6 +59,7 @@ var manual = []struct {
 		{"share-hangs", "NODE", "With `share`: its server does not respond to the node"},
 		{"unplug", "NODE", "The node's cable to the services' network is unplugged. Clients of a service there can't reach it"},
 		{"unplug-flap", "NODE", "The same for 14 s of every 20 s"},
+		{"wrong-vlan", "NODE", "`unplug`, but the node has a carrier, and a gateway responds"},
 		{"unreachable", "NODE", "`isolate`, `unplug` and `bmc-dead` together, as behind a dead switch"},
 		{"reaches-only-ceph", "NODE", "The same, but the node reaches Ceph"},
 		{"router-down", "", "The gateway of the services' network does not answer"},

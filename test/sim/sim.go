@@ -50,7 +50,7 @@ type World struct {
 func New(shape Shape, verbose bool) *World {
 	w := &World{
 		excused: newExcused(), rng: source(shape.Seed), shape: shape,
-		names: map[core.NodeName]*node{}, backups: map[core.ServiceName]*backups{}, trace: newTrace(verbose), clients: serviceNetwork{unplugged: map[*node]bool{}},
+		names: map[core.NodeName]*node{}, backups: map[core.ServiceName]*backups{}, trace: newTrace(verbose), clients: serviceNetwork{unplugged: map[*node]bool{}, wrongVLAN: map[*node]bool{}},
 	}
 	spec := makeSpec(shape)
 	w.document = spec

@@ -11,6 +11,7 @@ import (
 // serviceNetwork is the network of the services' clients. No message of keepone uses it.
 type serviceNetwork struct {
 	unplugged  map[*node]bool // the node's cable is unplugged
+	wrongVLAN  map[*node]bool // the node has a carrier, but its port is in another network
 	routerDown bool
 }
 
@@ -26,6 +27,14 @@ var uplinkCommands = []command{
 	{name: "unplug", begin: func(w *World, n *node, _ Act) func() {
 		w.clients.unplugged[n] = true
 		return func() { delete(w.clients.unplugged, n) }
+	}},
+	{name: "wrong-vlan", begin: func(w *World, n *node, _ Act) func() {
+		w.clients.unplugged[n] = true
+		w.clients.wrongVLAN[n] = true
+		return func() {
+			delete(w.clients.unplugged, n)
+			delete(w.clients.wrongVLAN, n)
+		}
 	}},
 	{name: "unplug-flap", begin: unplugFlap},
 	{name: "router-down", begin: func(w *World, _ *node, _ Act) func() {
@@ -56,7 +65,7 @@ type clientNetwork struct{ n *node }
 
 // CarrierProblem implements doctor.Network.
 func (c clientNetwork) CarrierProblem(string) (string, error) {
-	if c.n.w.clients.unplugged[c.n] {
+	if clients := c.n.w.clients; clients.unplugged[c.n] && !clients.wrongVLAN[c.n] {
 		return "eno1 has no carrier", nil
 	}
 	return "", nil
@@ -68,8 +77,11 @@ func (clientNetwork) DropProblem(context.Context, string, netip.Addr) (string, e
 // Reaches implements doctor.Network. Addresses of services answer where their containers run.
 func (c clientNetwork) Reaches(_ context.Context, _ string, addr netip.Addr) (bool, error) {
 	w := c.n.w
-	if addr == router {
+	if addr == router { // the other VLAN has a router with the same address
 		return !w.clients.routerDown, nil
+	}
+	if w.clients.wrongVLAN[c.n] {
+		return false, nil
 	}
 	for _, n := range w.nodes {
 		for i, h := range n.here {

@@ -28,7 +28,7 @@ const (
 
 // Reach returns which monitoring data the front-end receives from its hosts, and from the VMs on some machines.
 func (s *Server) Reach(ctx context.Context, client *oned.Client, service core.ServiceName, f reconcile.Facts, machines []core.NodeName) (reconcile.Reach, error) {
-	r := reconcile.Reach{Holder: s.Node, CutOff: core.MaybeCutOff(f.State, f.View, f.Now, service), Clock: clock.Now(ctx)}
+	r := reconcile.Reach{Holder: s.Node, CutOff: core.MaybeCutOff(f.State, f.View, service), Clock: clock.Now(ctx)}
 	var err error
 	if r.Heard, err = client.HostsHeard(ctx); err != nil {
 		return r, err
@@ -74,7 +74,7 @@ func (s *Server) checkNetwork(ctx context.Context, service core.ServiceName, mac
 		if err != nil {
 			return nil // nothing is fenced without a leader
 		}
-		lost := core.MaybeCutOff(s.Cluster.State(), view, s.Cluster.Now(), service)
+		lost := core.MaybeCutOff(s.Cluster.State(), view, service)
 		if lost == "" {
 			return nil
 		}

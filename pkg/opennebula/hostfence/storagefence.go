@@ -156,7 +156,7 @@ func (w witness) checkMayFence(state *core.State, view core.View) opennebula.Fen
 	if service.Grant == nil || service.Grant.Node != w.Node || service.TurnedBack.Pending() {
 		return checkFailed("the front-end has moved, or was rolled back")
 	}
-	if lost := core.MaybeCutOff(*state, view, w.Cluster.Now(), w.service); lost != "" { // its failed login proves nothing then
+	if lost := core.MaybeCutOff(*state, view, w.service); lost != "" { // its failed login proves nothing then
 		return checkFailed("the front-end may have lost its network on %s: %s", w.Node, lost)
 	}
 	return opennebula.ServiceFenceObstacle(state, w.service)

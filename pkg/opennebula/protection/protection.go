@@ -266,7 +266,7 @@ func (in *Input) linksThatTargetsLack(vm VM) []opennebula.Reason {
 
 // doubtsAboutFrontEnd returns a reason while the fences of silent hosts would be refused.
 func (in *Input) doubtsAboutFrontEnd() []opennebula.Reason {
-	lost := core.MaybeCutOff(in.Snapshot.State, in.Snapshot.Facts.View, in.Snapshot.Facts.Now, in.Service)
+	lost := core.MaybeCutOff(in.Snapshot.State, in.Snapshot.Facts.View, in.Service)
 	if lost == "" {
 		return nil
 	}

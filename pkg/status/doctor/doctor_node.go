@@ -77,7 +77,7 @@ func (e *examination) networks(name core.NodeName) {
 		case uplink.Problem == "":
 			e.report(l)
 		default:
-			e.report(l, status.LostNetwork(name, svc.Name, uplink.Problem))
+			e.report(l, status.LostNetwork(name, svc.Name, uplink))
 		}
 	}
 }

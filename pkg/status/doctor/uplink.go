@@ -117,6 +117,7 @@ func (u *Uplinks) check(ctx context.Context, st core.State, svc core.ServiceSpec
 		u.known[svc.Name] = is
 	}
 	was := is.problem
+	is.follow(st.Services[svc.Name].Grant)
 	is.add(found, svc.Network, now)
 	return is.problem != was
 }
@@ -183,8 +184,17 @@ type uplink struct {
 	gateway bool // the gateway has responded at least once
 	silent  int  // consecutive checks without a response of the gateway
 
-	reached   bool      // the service's address has responded at least once
-	unreached time.Time // first check without its response; zero while it responds
+	address     core.AddressCheck
+	everReached bool      // the service's address has responded at least once
+	lastMissed  time.Time // of the previous check of that address, if it got no response
+}
+
+// follow begins a new check of the service's address for each grant.
+func (l *uplink) follow(grant *core.Grant) {
+	if grant != nil && grant.Epoch != l.address.Epoch {
+		l.address = l.address.Next(grant.Epoch)
+		l.lastMissed = time.Time{}
+	}
 }
 
 // add records the result of one check. A gateway that has never responded may not exist, so it does not count
@@ -222,23 +232,31 @@ func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
 	}
 }
 
+// addService records a check of the service's address. The time without checks does not count as a silence.
 func (l *uplink) addService(answers *bool, now time.Time) {
+	previous := l.lastMissed
+	l.lastMissed = time.Time{}
 	switch {
 	case answers == nil:
-		l.unreached = time.Time{}
 	case *answers:
-		l.reached, l.unreached = true, time.Time{}
-	case l.reached && l.unreached.IsZero():
-		l.unreached = now
+		l.everReached = true
+		l.address.Reached = true
+		l.address.Missed = 0
+	case previous.IsZero():
+		l.lastMissed = now
+		l.address.Missed = max(l.address.Missed, 1)
+	default:
+		l.lastMissed = now
+		l.address.Missed += now.Sub(previous)
 	}
 }
 
 // report returns the connection as other nodes get it. For is never 0, which means that a node
 // has not checked.
 func (l *uplink) report(now time.Time) core.Uplink {
-	r := core.Uplink{Problem: l.problem, For: max(1, now.Sub(l.since)), Gateway: l.gateway}
-	if !l.unreached.IsZero() {
-		r.Unreached = now.Sub(l.unreached)
+	r := core.Uplink{Problem: l.problem, For: max(1, now.Sub(l.since)), Gateway: l.gateway, Address: l.address}
+	if l.everReached {
+		r.Unreached = l.address.Missed
 	}
 	return r
 }
