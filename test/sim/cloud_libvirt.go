@@ -144,7 +144,7 @@ func (c *cloud) stopDomains(ctx context.Context, n *node, script string) string 
 			outcome = "tpm"
 		case slices.Contains(words, "destroy"):
 			c.exit(g, n, "is powered off")
-		case g.d.LCM == lcmMigrate && c.hostOf(g).n != n && c.front().n != nil:
+		case g.d.LCM == lcmMigrate && c.hostOf(g).n != n && c.hasDriver(g):
 			outcome = "failed cannot acquire state change lock"
 		default:
 			c.pressButton(g, p)

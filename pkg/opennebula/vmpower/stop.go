@@ -359,6 +359,9 @@ func (s *Server) sendToHypervisor(ctx context.Context, r *stopRound, h *stopHost
 			*record = stopRecord{hasTPM: true}
 		case result.Outcome != libvirt.Accepted:
 			s.Log.Warn("libvirt has not shut down a virtual machine", "host", h.Name, "vm", vm, "cause", result.Cause)
+			if !r.ask.Hard { // after the deadline, a VM whose requests keep failing must not hold up the shutdown
+				r.markUnsent(record)
+			}
 		case len(order.Destroy) > 0:
 			record.poweredOff = true
 		default:

@@ -22,8 +22,9 @@ const (
 	leastShutdownTime = 10 * time.Second
 	// hostPatience is how long the shutdown waits for a host that does not respond.
 	hostPatience = 20 * time.Second
-	// startPatience is how long the shutdown waits for the process of a VM that OpenNebula is starting. Its driver may be lost.
-	startPatience = 30 * time.Second
+	// driverPatience is how long the shutdown waits for OpenNebula to start or migrate a VM. Its driver may have been lost
+	// with an earlier front-end.
+	driverPatience = 30 * time.Second
 )
 
 func (r *stopRound) decide() {
@@ -80,7 +81,8 @@ func (r *stopRound) decideDomains(h *stopHost) {
 		if listed != nil {
 			state = listed.state()
 		}
-		isMovedOrSaved := listed != nil && state.HasDriver() && (isPaused || state.Phase == vmstate.Migrating)
+		isMigrating := state.Phase == vmstate.Migrating && r.now.Sub(r.memory.began) < driverPatience
+		isMovedOrSaved := listed != nil && state.HasDriver() && (isPaused || isMigrating)
 		switch {
 		case !r.selects(listed):
 		case isMovedOrSaved && !r.ask.Hard: // libvirt refuses a request until that is over
@@ -116,7 +118,7 @@ func (r *stopRound) decideStarting(h *stopHost) {
 			continue
 		}
 		r.add(h, vm.ID)
-		if r.now.Sub(r.memory.began) < startPatience {
+		if r.now.Sub(r.memory.began) < driverPatience {
 			r.result.Running = append(r.result.Running, vm.ID)
 		}
 	}

@@ -221,6 +221,27 @@ func TestUndeliveredShutdownRequestDoesNotCount(t *testing.T) {
 	}
 }
 
+func TestRefusedShutdownRequestCountsOnlyAfterTheDeadline(t *testing.T) {
+	accesstest.InBubble(t, "", func(t *testing.T) {
+		r := newStopRig(t)
+		r.add(3, running, "failed")
+		r.round(0, gently, "n3 shutdown one-1", "Running:[1]")
+		r.round(time.Minute, hard, "n3 shutdown one-1", "Running:[1]")
+		r.round(leastShutdownTime, hard, "n3 destroy one-1", "Running:[1]")
+	})
+}
+
+// OpenNebula lists a VM as migrating for good if a failover has ended its driver.
+func TestVMWhoseMigrationNeverEndsIsAskedToShutDown(t *testing.T) {
+	accesstest.InBubble(t, "", func(t *testing.T) {
+		const migrate = 4
+		r := newStopRig(t)
+		r.add(3, migrate, "accepted")
+		r.round(0, gently, "", "Running:[1]")
+		r.round(driverPatience, gently, "n3 shutdown one-1", "Running:[1]")
+	})
+}
+
 func TestShutdownOfAVMInEachState(t *testing.T) {
 	const recorded, notRecorded = "[1] map[] [] []", "[] map[] [] []"
 	for name, c := range map[string]struct {
