@@ -11,10 +11,9 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// cephAwayStop: Ceph does not answer, and the service is stopped nevertheless (I7). First its
-// holder is put in standby while the container needs nothing from its volume. Then Pacemaker's
-// monitors find the service hanging in a write. No node is powered off. When Ceph answers again,
-// the service returns with all records.
+// cephAwayStop: Ceph does not answer, and the service is stopped nevertheless when its holder is put in standby (I7).
+// Without such an order it keeps its processes while it hangs in a write, because no node could start it (I10). No node
+// is powered off, and no record is lost.
 func cephAwayStop(ctx context.Context, m *pcmk.Managed) error {
 	before, err := m.Stand(ctx)
 	if err != nil {
@@ -41,18 +40,24 @@ func cephAwayStop(ctx context.Context, m *pcmk.Managed) error {
 		return err
 	}
 	defer client.Stop()
-	if err := withoutCeph(ctx, m, func() error {
-		return harness.Await(ctx, 2*stopsWithoutCeph, "the service stopped", func() error { // a volume may hang for a minute before it counts as failed
-			if at := m.Twins(); len(at) > 0 {
-				return fmt.Errorf("it runs on %v", at)
-			}
-			return pcmk.NothingShot(m.Cluster)
-		})
-	}); err != nil {
+	before, err = m.Stand(ctx)
+	if err != nil {
+		return err
+	}
+	if err := withoutCeph(ctx, m, func() error { return harness.Pass(ctx, outlastsMonitors) }); err != nil {
 		return fmt.Errorf("monitors: %w", err)
+	}
+	if err := m.StaysAt(ctx, before.Node, before.Epoch); err != nil {
+		return err
+	}
+	if init, err := harness.ContainerInit(before.Node); err != nil || init != before.Init {
+		return errors.Join(errors.New("the container was restarted during the stall"), err)
 	}
 	return written()
 }
+
+// outlastsMonitors is longer than the timeout of the probes, and than a few monitors after it.
+const outlastsMonitors = 80 * time.Second
 
 // stopsWithoutCeph allows for a monitor that waits for the volume, and each limit of a stop.
 const stopsWithoutCeph = time.Minute
