@@ -103,6 +103,18 @@ func multicastMAC(group netip.Addr) net.HardwareAddr {
 	return net.HardwareAddr{0x33, 0x33, a[12], a[13], a[14], a[15]}
 }
 
+// senderOf returns the hardware address of the host that has sent a frame for addr, or nil if the frame does not count.
+type senderOf func(frame []byte, addr netip.Addr) net.HardwareAddr
+
+// responder is like claimant, but ignores frames to a group of hosts, such as announcements.
+func responder(frame []byte, addr netip.Addr) net.HardwareAddr {
+	const groupBit = 1 // of the destination's first byte
+	if len(frame) == 0 || frame[0]&groupBit != 0 {
+		return nil
+	}
+	return claimant(frame, addr)
+}
+
 // claimant returns the hardware address of the host that claims addr in a received frame, nil if
 // none does. In ARP that is any packet with addr as the sender's protocol address (RFC 5227
 // §2.1.1), in IPv6 a neighbour advertisement for it.

@@ -105,3 +105,15 @@ func FuzzClaims(f *testing.F) {
 		}
 	})
 }
+
+func TestAnAnnouncementIsNoResponse(t *testing.T) {
+	mac, addr := net.HardwareAddr{2, 0, 0, 0, 0, 7}, netip.MustParseAddr("10.0.0.50")
+	frame := arpRequest(mac, addr, addr)
+	if claimant(frame, addr) == nil || responder(frame, addr) != nil {
+		t.Errorf("to all hosts: claimant %s, responder %s", claimant(frame, addr), responder(frame, addr))
+	}
+	copy(frame, net.HardwareAddr{2, 0, 0, 0, 0, 1})
+	if got := responder(frame, addr); got.String() != mac.String() {
+		t.Errorf("to this host: responder %s", got)
+	}
+}

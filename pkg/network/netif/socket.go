@@ -33,7 +33,7 @@ func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.Har
 
 // FindDuplicate is like the function FindDuplicate, for the endpoint's network.
 func (e Endpoint) FindDuplicate(ctx context.Context, addr netip.Addr) (net.HardwareAddr, error) {
-	return e.findClaimant(ctx, addr.Unmap(), nil, func(link *net.Interface, addr netip.Addr) []byte {
+	return e.findClaimant(ctx, addr.Unmap(), nil, claimant, func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arpProbe(link.HardwareAddr, addr)
 		}
@@ -53,13 +53,18 @@ func Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) 
 
 // Reaches is like the function Reaches, for the endpoint's network.
 func (e Endpoint) Reaches(ctx context.Context, addr netip.Addr) (bool, error) {
-	return e.ReachesAt(ctx, addr, nil)
+	return e.reaches(ctx, addr, nil, claimant)
 }
 
 // ReachesAt is like Reaches, but queries the expected hardware address before it queries all hosts. An old holder with the
 // same hardware address would respond to a broadcast, and the switches would then send it the service's traffic.
+// Only a response counts, because a service that receives nothing still announces its address.
 func (e Endpoint) ReachesAt(ctx context.Context, addr netip.Addr, expected net.HardwareAddr) (bool, error) {
-	mac, err := e.findClaimant(ctx, addr.Unmap(), expected, func(link *net.Interface, addr netip.Addr) []byte {
+	return e.reaches(ctx, addr, expected, responder)
+}
+
+func (e Endpoint) reaches(ctx context.Context, addr netip.Addr, expected net.HardwareAddr, sender senderOf) (bool, error) {
+	mac, err := e.findClaimant(ctx, addr.Unmap(), expected, sender, func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arpRequest(link.HardwareAddr, e.sourceAddress(link, addr), addr)
 		}
@@ -82,7 +87,7 @@ func ownAddress(link *net.Interface, addr netip.Addr) netip.Addr {
 // findClaimant sends a request up to three times, and returns the hardware address of the first host
 // that responds for addr, or nil. If a hardware address is expected, it first sends the request there.
 func (e Endpoint) findClaimant(
-	ctx context.Context, addr netip.Addr, expected net.HardwareAddr, request func(*net.Interface, netip.Addr) []byte,
+	ctx context.Context, addr netip.Addr, expected net.HardwareAddr, sender senderOf, request func(*net.Interface, netip.Addr) []byte,
 ) (net.HardwareAddr, error) {
 	link, err := net.InterfaceByName(e.link)
 	if err != nil {
@@ -99,7 +104,7 @@ func (e Endpoint) findClaimant(
 	if frame == nil {
 		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, errAddress)
 	}
-	who, err := probe(ctx, conn, attempts(e.tagged(frame), expected), addr)
+	who, err := probe(ctx, conn, attempts(e.tagged(frame), expected), addr, sender)
 	if err != nil {
 		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, err)
 	}
@@ -140,13 +145,13 @@ func attempts(toAll []byte, expected net.HardwareAddr) [][]byte {
 	return [][]byte{toOne, toOne, toAll, toAll}
 }
 
-func probe(ctx context.Context, conn *packet.Conn, frames [][]byte, addr netip.Addr) (net.HardwareAddr, error) {
+func probe(ctx context.Context, conn *packet.Conn, frames [][]byte, addr netip.Addr, sender senderOf) (net.HardwareAddr, error) {
 	for _, frame := range frames {
 		to := &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:6])}
 		if _, err := conn.WriteTo(frame, to); err != nil {
 			return nil, fmt.Errorf("send: %w", err)
 		}
-		who, err := receive(ctx, conn, addr, time.Now().Add(probeWait))
+		who, err := receive(ctx, conn, addr, sender, time.Now().Add(probeWait))
 		if who != nil || err != nil {
 			return who, err
 		}
@@ -155,7 +160,7 @@ func probe(ctx context.Context, conn *packet.Conn, frames [][]byte, addr netip.A
 }
 
 // receive reads frames until a host claims addr or the time is over.
-func receive(ctx context.Context, conn *packet.Conn, addr netip.Addr, until time.Time) (net.HardwareAddr, error) {
+func receive(ctx context.Context, conn *packet.Conn, addr netip.Addr, sender senderOf, until time.Time) (net.HardwareAddr, error) {
 	if err := conn.SetReadDeadline(until); err != nil {
 		return nil, fmt.Errorf("set deadline: %w", err)
 	}
@@ -171,7 +176,7 @@ func receive(ctx context.Context, conn *packet.Conn, addr netip.Addr, until time
 		case err != nil:
 			return nil, fmt.Errorf("receive: %w", err)
 		}
-		if who := claimant(buffer[:n], addr); who != nil {
+		if who := sender(buffer[:n], addr); who != nil {
 			return who, nil
 		}
 	}

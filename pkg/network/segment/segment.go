@@ -76,7 +76,11 @@ func (s Segment) FindDuplicate(ctx context.Context, addr netip.Addr) (net.Hardwa
 
 // Reaches reports whether a host responds for addr. See netif.Reaches.
 func (s Segment) Reaches(ctx context.Context, addr netip.Addr) (bool, error) {
-	return s.ReachesAt(ctx, addr, "")
+	e, err := s.endpoint(ctx)
+	if err != nil {
+		return false, err
+	}
+	return e.Reaches(ctx, addr)
 }
 
 // ReachesAt is Reaches for a service, whose MAC address is known. See netif.Endpoint.ReachesAt.
