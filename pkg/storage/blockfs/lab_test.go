@@ -13,7 +13,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/fault"
+	"github.com/keepone-ha/keepone/pkg/base/nstest"
 )
+
+// TestMain keeps the mounts private. A namespace that another test creates would get a copy of each, and an unmount here
+// would then leave the file system mounted.
+func TestMain(m *testing.M) {
+	os.Exit(nstest.Main(m, func() (func(), error) { return func() {}, nil }))
+}
 
 func newFile(t *testing.T, size int64) string {
 	t.Helper()
