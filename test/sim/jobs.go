@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -154,6 +155,15 @@ type backups struct {
 }
 
 const placeID = "sim"
+
+// listBackups implements volume.Jobs.List. Nothing damages the simulated backups.
+func (d *daemon) listBackups(_ context.Context, job volume.ListJob) (volume.BackupList, error) {
+	var list volume.BackupList
+	for _, number := range slices.Sorted(maps.Keys(d.n.w.backups[job.Service].truth)) {
+		list.Backups = append(list.Backups, volume.Backup{Service: string(job.Service), Number: number})
+	}
+	return list, nil
+}
 
 // backUp is `keeponed helper backup`. It implements volume.Jobs.BackUp.
 func (d *daemon) backUp(ctx context.Context, job volume.BackupJob, each func(volume.BackupNews) error) error {

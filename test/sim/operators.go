@@ -35,7 +35,7 @@ func (d *daemon) newRequests() *requests.Server {
 	d.frontEnd = d.newFrontEndJobs(s)
 	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd.Setup, OnBattery: plan.UPSesOnBattery, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
-		WriteBack: d.writeBack,
+		List: d.listBackups, WriteBack: d.writeBack,
 	}}
 	volumes.Rehearse = func(_, daemon context.Context, o rehearsal.Order, say func(string), out io.Writer) (rehearsal.Result, error, error) {
 		return d.rehearse(daemon, volume.OwnSnapshots{Server: volumes}, o)

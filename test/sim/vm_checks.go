@@ -240,14 +240,20 @@ func hasMachine(state *core.State, name core.NodeName) bool {
 	return isMember || state.Spec.Host(name) != nil
 }
 
-// mayRunOnRemovedNode reports whether the target of a failed migration is off, and an operator has removed it from the
-// cluster. keepone can neither query that node nor prove it off (I3). The status must still name the VM.
+// mayRunOnRemovedNode reports whether the target of a failed migration, or the source of an unfinished one, is off, and an
+// operator has removed it from the cluster. keepone can neither query that node nor prove it off (I3). The status must still
+// name the VM.
 func (c *cloud) mayRunOnRemovedNode(g *simVM) bool {
-	return slices.ContainsFunc(g.d.Placements, func(p oned.Placement) bool {
+	for i, p := range g.d.Placements {
 		n := c.hosts[p.HostID].n
 		wasFailedTarget := p.Run.IsZero() && p.Prolog.IsZero()
-		return wasFailedTarget && !n.power && !hasMachine(c.w.raft.newest(), n.name)
-	})
+		isSource := g.d.LCM == lcmMigrate && i == len(g.d.Placements)-2
+		isRemoved := !n.power && !hasMachine(c.w.raft.newest(), n.name)
+		if isRemoved && (wasFailedTarget || isSource) {
+			return true
+		}
+	}
+	return false
 }
 
 // hasLasted reports whether a condition has been true for longer than a bound. since keeps its beginning.
