@@ -51,6 +51,9 @@ TIME ?= 30s
 DURATION ?= 15m
 MINUTES ?= 30
 ONLY ?=
+# A tar file with a real OpenNebula, for make test, lab, demo, bench and chaos: docs/dev/real-frontend.md.
+FRONTEND ?=
+export KEEPONE_LAB_FRONTEND := $(if $(FRONTEND),$(abspath $(FRONTEND)))
 FOR ?=
 PARTS ?=
 SAMPLE ?= 0

@@ -6,6 +6,7 @@
 #   --demo           --build, and a lab with Ceph, LXC and BMCs
 #   --pacemaker      corosync and Pacemaker on the lab's nodes
 #   --guests         real virtual machines on the lab's nodes
+#   --frontend       that, and what a real OpenNebula needs on its hosts. With FRONTEND, every set for a lab includes it
 #   --short          what `make test` needs
 #   --lab            what most lab cases need, including the stock stack and nodes that are virtual machines
 #   --test           everything
@@ -53,6 +54,7 @@ lab=(
 packaging=(debhelper lintian apt-utils gpg) # the package, its checks, and its repository
 guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra qemu-system-x86 qemu-utils ovmf)
 [ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
+frontend=("${guests[@]}" ceph-mgr ruby ruby-sqlite3 ruby-rexml sudo openssh-client rsync iptables ipset pciutils jq libxml2-utils binutils)
 browser=(chromium curl ca-certificates) # curl downloads the accessibility check
 rest=(prometheus tgt)                   # promtool tests the alert rules, and tgt is an iSCSI target
 
@@ -74,6 +76,7 @@ for set in "${@:---lab}"; do
 	--demo) packages+=("${building[@]}" "${nodes[@]}") ;;
 	--pacemaker) packages+=("${pacemaker[@]}") ;;
 	--guests) packages+=("${guests[@]}") ;;
+	--frontend) packages+=("${frontend[@]}") ;;
 	--short) packages+=("${building[@]}" "${short[@]}" "${browser[@]}") ;;
 	--lab) packages+=("${building[@]}" "${lab[@]}" "${packaging[@]}") ;;
 	--test) packages+=("${building[@]}" "${lab[@]}" "${packaging[@]}" "${guests[@]}" "${browser[@]}" "${rest[@]}") ;;
@@ -82,6 +85,7 @@ for set in "${@:---lab}"; do
 		exit 2
 		;;
 	esac
+	[[ -z ${KEEPONE_LAB_FRONTEND:-} || $set =~ ^--(go|build|deb)$ ]] || packages+=("${frontend[@]}")
 done
 # Debian 12 has no Go that is new enough. Said before anything is installed; a go that fetches what go.mod asks for is one.
 want=$(sed -n 's/^go //p' go.mod)

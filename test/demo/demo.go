@@ -332,7 +332,7 @@ func tellPausedHolder(ctx context.Context, c *harness.Cluster, t harness.Narrato
 	}
 	r.PausedSeconds, r.PausedProof = paused.Took().Seconds(), paused.Event.Proof
 	t.Say("%s was stopped; %s answers after %.2f s, by the proof of %s", paused.From.Name, paused.To.Name, r.PausedSeconds, r.PausedProof)
-	before, err := lab.ReadRecords(ctx, c.Address)
+	before, err := c.ReadRecords(ctx, c.Address)
 	if err != nil {
 		return err
 	}

@@ -26,14 +26,14 @@ import (
 
 const (
 	Service   = "one"
-	Session   = "oneadmin:" + FrontendPassword
+	Session   = lab.Session
 	FormLimit = 40 * time.Second
 	NodeFile  = "/etc/keepone/node.toml"
 
 	ClusterFile = "/etc/keepone/cluster.toml"
 	FrontendTar = "/var/lib/keepone/one.tar"
 
-	FrontendPassword = "hush-frontend" // only in the document
+	FrontendPassword = lab.FrontendPassword // only in the document
 )
 
 // Cluster is a formed keepone cluster.

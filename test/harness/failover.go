@@ -133,7 +133,7 @@ func Explained(t Takeover, proof string) error {
 
 // SameRecords returns an error if an earlier record is missing or the service moved.
 func (c *Cluster) SameRecords(ctx context.Context, before []uint64, at *lab.Node) error {
-	after, err := lab.ReadRecords(ctx, c.Address)
+	after, err := c.ReadRecords(ctx, c.Address)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func Form(ctx context.Context, l *lab.Lab, edits ...Edit) (*Cluster, error) {
 	if err := c.CreateVolume(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.AwaitRunning(ctx, c.system.startBound()); err != nil {
+	if err := c.AwaitFirstStart(ctx); err != nil {
 		return nil, err
 	}
 	return c, c.AwaitCandidates(ctx, FormLimit)
@@ -47,6 +47,9 @@ func Planned(l *lab.Lab, edits ...Edit) *Cluster {
 	c.Document = c.Text()
 	for _, change := range edits {
 		change(c)
+	}
+	if l.HasRealFrontend() {
+		withTimingOfRealFrontend(c)
 	}
 	return c
 }
@@ -112,17 +115,26 @@ func Boot(ctx context.Context, n *lab.Node) error {
 
 // CreateVolume creates the service's image, file system and container from a tarball.
 func (c *Cluster) CreateVolume(ctx context.Context) error {
-	tar := c.Node(1).Path(FrontendTar)
-	payload, size, err := c.system.Payload(c.Lab)
+	size, err := c.writeContainer(c.Node(1).Path(FrontendTar))
 	if err != nil {
-		return err
-	}
-	payload.EmptyFiles = c.EmptyFiles
-	if err := c.Tarball(tar, payload); err != nil {
 		return err
 	}
 	_, err = c.Keepone(ctx, c.Node(1), "volume", "create", Service, "--size", cmp.Or(c.VolumeSize, fmt.Sprintf("%dM", size)), "--from", FrontendTar)
 	return err
+}
+
+// writeContainer writes the front-end as a tar file, and returns a size for its volume in MiB.
+func (c *Cluster) writeContainer(tar string) (int, error) {
+	if c.HasRealFrontend() {
+		bytes, err := c.RealTarball(tar)
+		return int(bytes/MiB) + roomOfRealFrontend, err
+	}
+	payload, size, err := c.system.Payload(c.Lab)
+	if err != nil {
+		return 0, err
+	}
+	payload.EmptyFiles = c.EmptyFiles
+	return size, c.Tarball(tar, payload)
 }
 
 // FoundAlone creates a cluster on the first node and waits until it answers.

@@ -13,21 +13,9 @@ import (
 
 const AskedOfSystemd = "/run/asked-of-systemd"
 
-// sshdIn returns where the work folder has Debian's sshd.
-func sshdIn(work string) string { return filepath.Join(work, "sshd", "root/usr/sbin/sshd") }
-
-// GetSSHServer unpacks Debian's sshd in the work folder. It is not installed: the machine needs no
-// server and no user for it.
+// GetSSHServer is lab.GetSSHServer as the preparation of a case.
 func GetSSHServer(ctx context.Context, _ *lab.Host, work string) error {
-	dir := filepath.Join(work, "sshd")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	const unpack = `cd "$0" && apt-get download -q openssh-server && dpkg-deb -x openssh-server_*.deb root`
-	if _, err := lab.RunTool(ctx, "sh", "-c", unpack, dir); err != nil {
-		return lab.Skip(fmt.Sprintf("Debian's openssh-server can't be downloaded: %v", err))
-	}
-	return nil
+	return lab.GetSSHServer(ctx, work)
 }
 
 // GiveSystemctl gives a node a systemctl that passes its arguments to the lab, which starts programs
@@ -40,7 +28,7 @@ func GiveSystemctl(ctx context.Context, n *lab.Node) error {
 
 // InstallSSHServer installs sshd on all nodes.
 func InstallSSHServer(ctx context.Context, l *lab.Lab) error {
-	sshd, err := os.ReadFile(sshdIn(l.Work))
+	sshd, err := os.ReadFile(lab.SSHServerIn(l.Work))
 	if err != nil {
 		return err
 	}

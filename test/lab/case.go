@@ -25,6 +25,8 @@ type Case struct {
 	Limit      time.Duration // 0 means a minute
 	Group      *Group        // the cluster that it shares with other cases; nil: it has a lab of its own
 	Takes      time.Duration // roughly, on two cores; needed only if it is far above half a minute, or 90 s with Machines
+	// OnlyAPI marks a case that uses nothing of the front-end but OpenNebula's API. With FRONTEND it gets the real one.
+	OnlyAPI bool
 	// Alone keeps other cases from running meanwhile, because this one occupies all processors.
 	Alone bool
 	// Measures marks a case that produces figures, and checks nothing that other cases don't. It runs only by its name.
@@ -47,6 +49,14 @@ type Case struct {
 // ErrBroken is in the error of a case that saw a broken guarantee: a lost record, or two holders at
 // once. Such a case is not run again, because a busy machine does not explain that.
 var ErrBroken = errors.New("a guarantee was not kept")
+
+// Frontend returns the real front-end that the case gets, or "".
+func (c Case) Frontend() string {
+	if !c.OnlyAPI {
+		return ""
+	}
+	return FrontendFile()
+}
 
 // Skip is the error of a case that can't run here, with the reason.
 type Skip string

@@ -258,3 +258,12 @@ func (c *ceph) logOf(name string, watched bool) (*os.File, error) {
 	}
 	return os.OpenFile(filepath.Join(c.dir, name+end), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 }
+
+// CephMonitors returns the addresses of the monitors.
+func (l *Lab) CephMonitors() []string {
+	var all []string
+	for i := range l.ceph.count() {
+		all = append(all, l.ceph.monAddress(i))
+	}
+	return all
+}

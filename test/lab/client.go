@@ -1,18 +1,11 @@
 package lab
 
 import (
-	"bufio"
-	"cmp"
 	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,7 +30,7 @@ const (
 // Client is a user of the service on the lab's network, outside of all nodes. It appends numbered
 // records until Stop. Each acknowledged record must be there later (I8).
 type Client struct {
-	addr  string
+	dial  func(context.Context, time.Duration) records
 	bound time.Duration // of a call
 	pace  time.Duration // between two records
 	stop  context.CancelFunc
@@ -59,7 +52,10 @@ type ack struct {
 
 // Client starts to append records to the front-end at an address.
 func (l *Lab) Client(ctx context.Context, address string) *Client {
-	c := &Client{addr: address, bound: callBound, pace: appendPace, numbers: &l.records}
+	c := &Client{dial: l.recordsAt(address), bound: callBound, pace: appendPace, numbers: &l.records}
+	if l.usesDocuments() {
+		c.pace = documentPace
+	}
 	if l.opts.Machines {
 		c.bound, c.pace = machineCallBound, machineAppendPace
 	}
@@ -79,7 +75,7 @@ func startClient(ctx context.Context, c *Client) *Client {
 // PatientClient is like Client, but appends only four records a second, and waits longer for each. It suits a long case on a
 // busy machine.
 func (l *Lab) PatientClient(ctx context.Context, address string) *Client {
-	return startClient(ctx, &Client{addr: address, bound: 2 * time.Second, pace: 250 * time.Millisecond, numbers: &l.records})
+	return startClient(ctx, &Client{dial: l.recordsAt(address), bound: 2 * time.Second, pace: 250 * time.Millisecond, numbers: &l.records})
 }
 
 // Stop ends the appending.
@@ -91,8 +87,12 @@ func (c *Client) Stop() {
 func (c *Client) run(ctx context.Context) {
 	tick := time.NewTicker(c.pace)
 	defer tick.Stop()
-	var conn *recordConn
-	defer func() { conn.close() }()
+	var conn records
+	defer func() {
+		if conn != nil {
+			conn.close()
+		}
+	}()
 	var abandoned sync.WaitGroup
 	defer abandoned.Wait()
 	for {
@@ -102,18 +102,17 @@ func (c *Client) run(ctx context.Context) {
 		case <-tick.C:
 		}
 		if conn == nil {
-			conn = dialRecords(ctx, c.addr, c.bound)
+			conn = c.dial(ctx, c.bound)
 		}
 		if conn == nil {
 			continue
 		}
 		number := c.numbers.Add(1) // a number without an answer is not used again
 		if err := conn.append(number); err != nil {
-			old := conn
-			if errors.Is(err, os.ErrDeadlineExceeded) {
+			if old, isOpen := conn.(*recordConn); isOpen && errors.Is(err, os.ErrDeadlineExceeded) {
 				abandoned.Go(func() { c.awaitLateAnswer(ctx, old) })
 			} else {
-				old.close()
+				conn.close()
 			}
 			conn = nil
 			continue
@@ -257,7 +256,7 @@ func (c *Client) excused() uint64 {
 
 // Verify reads every record back from the front-end.
 func (c *Client) Verify(ctx context.Context) (Verdict, error) {
-	there, err := ReadRecords(ctx, c.addr)
+	there, err := readRecords(ctx, c.dial)
 	if err != nil {
 		return Verdict{}, err
 	}
@@ -282,182 +281,4 @@ func (c *Client) Verify(ctx context.Context) (Verdict, error) {
 	}
 	slices.Sort(v.Extra)
 	return v, nil
-}
-
-// recordConn is a connection to the front-end's records.
-type recordConn struct {
-	conn  net.Conn
-	in    *bufio.Reader
-	bound time.Duration // of a call
-}
-
-func dialRecords(ctx context.Context, addr string, bound time.Duration) *recordConn {
-	dialer := net.Dialer{Timeout: bound}
-	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(addr, "2634"))
-	if err != nil {
-		return nil
-	}
-	return &recordConn{conn, bufio.NewReader(conn), bound}
-}
-
-func (r *recordConn) close() {
-	if r != nil {
-		r.conn.Close()
-	}
-}
-
-func (r *recordConn) append(n uint64) error {
-	answer, err := r.ask(fmt.Sprintf("append %d", n))
-	if err == nil && answer != n {
-		err = fmt.Errorf("append %d: answered %d", n, answer)
-	}
-	return err
-}
-
-// count returns the number of records.
-func (r *recordConn) count() (int, error) {
-	n, err := r.ask("count")
-	return int(n), err
-}
-
-// ask sends one line and expects "ok" and a number.
-func (r *recordConn) ask(words string) (n uint64, err error) {
-	_ = r.conn.SetDeadline(time.Now().Add(r.bound))
-	if _, err := fmt.Fprintln(r.conn, words); err != nil {
-		return 0, err
-	}
-	line, err := r.in.ReadString('\n')
-	if err != nil {
-		return 0, err
-	}
-	if _, err := fmt.Sscanf(line, "ok %d\n", &n); err != nil {
-		return 0, fmt.Errorf("%s: %s", words, strings.TrimSpace(line))
-	}
-	return n, nil
-}
-
-// ReadRecords returns the numbers of all records of a front-end.
-func ReadRecords(ctx context.Context, addr string) ([]uint64, error) {
-	// The kernel of the old holder may accept a connection that is never answered. Then another one
-	// is tried.
-	var all []uint64
-	var err error
-	for limit := time.Now().Add(10 * time.Second); time.Now().Before(limit) && ctx.Err() == nil; {
-		if all, err = readRecords(ctx, addr); err == nil {
-			return all, nil
-		}
-	}
-	return nil, fmt.Errorf("read records: %w", err)
-}
-
-func readRecords(ctx context.Context, addr string) ([]uint64, error) {
-	conn := dialRecords(ctx, addr, callBound)
-	if conn == nil {
-		return nil, fmt.Errorf("%s does not answer", addr)
-	}
-	defer conn.close()
-	return conn.list()
-}
-
-// list returns the numbers of all records.
-func (r *recordConn) list() ([]uint64, error) {
-	_ = r.conn.SetDeadline(time.Now().Add(3 * time.Second))
-	if _, err := io.WriteString(r.conn, "list\n"); err != nil {
-		return nil, err
-	}
-	var all []uint64
-	for {
-		line, err := r.in.ReadString('\n')
-		if err != nil {
-			return nil, err
-		}
-		if line == "end\n" {
-			return all, nil
-		}
-		if strings.HasPrefix(line, "error ") {
-			return nil, errors.New(strings.TrimSpace(line))
-		}
-		n, err := strconv.ParseUint(strings.TrimSpace(line), 10, 64)
-		if err != nil {
-			return nil, fmt.Errorf("a record that is no number: %w", err)
-		}
-		all = append(all, n)
-	}
-}
-
-// AskVersion calls one.system.version once and returns the version.
-func AskVersion(ctx context.Context, addr, session string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callBound)
-	defer cancel()
-	return CallOned(ctx, addr, session, "one.system.version")
-}
-
-// CallOned calls a method of the front-end's API, as OpenNebula's own tools do. Arguments are strings,
-// integers and booleans.
-func CallOned(ctx context.Context, addr, session, method string, args ...any) (string, error) {
-	body := "<?xml version=\"1.0\"?><methodCall><methodName>" + method + "</methodName><params>"
-	for _, arg := range append([]any{session}, args...) {
-		kind, text := "string", fmt.Sprint(arg)
-		switch arg {
-		case true, false:
-			kind, text = "boolean", map[any]string{true: "1", false: "0"}[arg]
-		default:
-			if _, isInt := arg.(int); isInt {
-				kind = "i4"
-			}
-		}
-		var escaped strings.Builder
-		_ = xml.EscapeText(&escaped, []byte(text)) // a strings.Builder returns no error
-		body += "<param><value><" + kind + ">" + escaped.String() + "</" + kind + "></value></param>"
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+net.JoinHostPort(addr, "2633")+"/RPC2", strings.NewReader(body+"</params></methodCall>"))
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", method, err)
-	}
-	req.Header.Set("Content-Type", "text/xml")
-	req.Close = true // a kept connection might lead to the old holder
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Do(req)
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", method, err)
-	}
-	defer resp.Body.Close()
-	value, err := parseAnswer(io.LimitReader(resp.Body, 1<<20))
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", method, err)
-	}
-	return value, nil
-}
-
-// parseAnswer returns the value of a call that succeeded: a text, or the ID of an object.
-func parseAnswer(r io.Reader) (string, error) {
-	var answer struct {
-		OK   string `xml:"params>param>value>array>data>value>boolean"`
-		Text string `xml:"params>param>value>array>data>value>string"`
-		IDs  []int  `xml:"params>param>value>array>data>value>i4"` // and the error code
-	}
-	if err := xml.NewDecoder(r).Decode(&answer); err != nil {
-		return "", fmt.Errorf("parse answer: %w", err)
-	}
-	if answer.OK != "1" {
-		return "", errors.New(cmp.Or(answer.Text, "refused"))
-	}
-	if answer.Text == "" && len(answer.IDs) == 2 {
-		return strconv.Itoa(answer.IDs[0]), nil
-	}
-	return answer.Text, nil
-}
-
-// AwaitAnswer calls one.system.version until there is an answer, and returns the time of the
-// answer.
-func AwaitAnswer(ctx context.Context, addr, session string, bound time.Duration) (time.Time, error) {
-	var last error
-	err := poll(ctx, bound, "the front-end at "+addr, func() bool {
-		_, last = AskVersion(ctx, addr, session)
-		return last == nil
-	})
-	if err != nil {
-		return time.Time{}, errors.Join(err, last)
-	}
-	return time.Now(), nil
 }

@@ -31,7 +31,11 @@ type Options struct {
 	// SlowBoot: a node that its BMC switches on does not boot until PowerOn is called. Real nodes take
 	// minutes, and the lab's only milliseconds: with its OSD and monitor back so early, Ceph would
 	// recover sooner than it can.
-	SlowBoot   bool
+	SlowBoot bool
+	// Frontend is a tar file with a real OpenNebula, which replaces the stand-in. It needs PrepareRealFrontend.
+	Frontend string
+	// OnlyAPI makes clients write their records through OpenNebula's API, as they do with Frontend.
+	OnlyAPI    bool
 	LogWriters bool      // the OSD logs each answer, for WriteSpans
 	Programs   string    // the folder below Work with the nodes' first programs; "": BinDir
 	Log        io.Writer // gets one line for each action; nil: no log
@@ -94,6 +98,11 @@ func (l *Lab) build(ctx context.Context) error {
 			return err
 		}
 		if err := l.ceph.writeClientFiles(); err != nil {
+			return err
+		}
+	}
+	if l.HasRealFrontend() {
+		if err := l.writeKVMHostFiles(); err != nil {
 			return err
 		}
 	}

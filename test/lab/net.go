@@ -249,8 +249,8 @@ var (
 	RaftTraffic = Traffic{"Raft", "tcp", []int{7480}}
 	// HeartbeatTraffic has the guards' heartbeats and the leader's acknowledgements.
 	HeartbeatTraffic = Traffic{"heartbeats", "udp", []int{7481, 7482}}
-	// HostTraffic stands for the front-end's SSH logins to a KVM host, and for its monitoring.
-	HostTraffic = Traffic{"the front-end's logins", "tcp", []int{2635}}
+	// HostTraffic has the front-end's SSH logins to a KVM host. The stand-in has a port of its own for them, and for its monitoring.
+	HostTraffic = Traffic{"the front-end's logins", "tcp", []int{22, 2635}}
 )
 
 // BlockTraffic blocks one kind of the node's traffic on all links until Heal.

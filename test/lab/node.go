@@ -71,7 +71,7 @@ type nodeConfig struct {
 // persistent lists the folders of a node that survive a power cut.
 var persistent = []string{
 	"/etc/keepone", "/var/lib/keepone", "/var/log", "/var/lib/lxc", "/etc/ceph", "/var/lib/ceph",
-	"/etc/corosync", "/var/lib/corosync", "/var/lib/pacemaker",
+	"/etc/corosync", "/var/lib/corosync", "/var/lib/pacemaker", kvmHostState,
 }
 
 // Path returns the lab's path of a file in one of the node's persistent folders. It works while the

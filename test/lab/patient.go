@@ -17,7 +17,7 @@ const probeEvery = 100 * time.Millisecond
 
 // dialPatiently returns a connection that waits for a slow front-end, but not for one whose machine is gone. It returns nil
 // if the front-end is unreachable. The front-end also commits abandoned calls, so a short timeout would overload a slow one.
-func dialPatiently(ctx context.Context, addr string) *recordConn {
+func dialPatiently(ctx context.Context, addr string) records {
 	dialer := net.Dialer{Timeout: callBound, Control: failIfUnacknowledged}
 	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(addr, "2634"))
 	if err != nil {

@@ -72,6 +72,11 @@ func (h *Host) runInLab(ctx context.Context, c Case, r *Result) error {
 	if err != nil {
 		return fmt.Errorf("make work folder: %w", err)
 	}
+	if c.Frontend() != "" {
+		if err := PrepareRealFrontend(ctx, work); err != nil {
+			return errors.Join(err, os.RemoveAll(work))
+		}
+	}
 	if c.Prepare != nil {
 		if err := c.Prepare(ctx, h, work); err != nil {
 			return errors.Join(err, os.RemoveAll(work))
@@ -162,6 +167,7 @@ func runCase(ctx context.Context, ns *Namespaces, args []string) error {
 		l, err := New(ctx, ns, Options{
 			Nodes: c.Nodes, NoCeph: c.NoCeph, CephSpread: c.CephSpread, CephNodes: c.CephNodes, CephOnDisk: c.CephOnDisk, CephTiming: c.CephTiming, LogWriters: c.LogWriters,
 			Machines: c.Machines, SlowMotion: c.allowsSlowMotion(), Bonds: c.Bonds, Programs: c.Programs, Log: log,
+			OnlyAPI: c.OnlyAPI, Frontend: c.Frontend(),
 		})
 		if err != nil {
 			return err

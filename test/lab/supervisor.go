@@ -23,7 +23,7 @@ const (
 	Guard      Program = "keepone-guard"
 	Corosync   Program = "corosync"
 	Pacemakerd Program = "pacemakerd"
-	// Hypervisor makes the node a KVM host of the stand-in front-end.
+	// Hypervisor makes the node a KVM host.
 	Hypervisor Program = "kvm"
 	// HostGuard is the guard that `keepone host add` installs on a KVM host.
 	HostGuard Program = "keepone-host-guard"
@@ -59,6 +59,9 @@ func (p Program) newUnit(c nodeConfig) *unit {
 		u.argv = []string{path, "--node-file", nodeFile}
 	case Hypervisor:
 		u.argv, enabled = []string{filepath.Join(c.BinDir, FrontendProgram), "kvm"}, vmFolder
+		if present(kvmHostBoot) {
+			u.argv = []string{"/bin/bash", kvmHostBoot}
+		}
 	case Corosync:
 		u.argv, enabled = []string{"/usr/sbin/corosync", "-f"}, stackEnabled
 	case Pacemakerd:

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -22,7 +23,8 @@ const (
 // Users are clients on the lab's network that append and read numbered records. Each call is kept
 // with its result, so that the history can be checked.
 type Users struct {
-	addr    string
+	dial    func(context.Context) records
+	pace    time.Duration
 	numbers *atomic.Uint64 // shared by all clients of the lab
 	began   time.Time
 	stop    context.CancelFunc
@@ -36,7 +38,12 @@ type Users struct {
 // Users starts n users of the front-end at an address.
 func (l *Lab) Users(ctx context.Context, address string, n int) *Users {
 	ctx, stop := context.WithCancel(ctx)
-	u := &Users{addr: address, numbers: &l.records, began: time.Now(), stop: stop}
+	u := &Users{pace: userPace, numbers: &l.records, began: time.Now(), stop: stop}
+	u.dial = func(ctx context.Context) records { return dialPatiently(ctx, address) }
+	if l.usesDocuments() {
+		u.pace = 2 * documentPace
+		u.dial = func(ctx context.Context) records { return documents{ctx, address} }
+	}
 	for i := range n {
 		u.wait.Go(func() { u.run(ctx, i) })
 	}
@@ -57,16 +64,20 @@ func (u *Users) Ops() []linear.Op {
 }
 
 func (u *Users) run(ctx context.Context, client int) {
-	var conn *recordConn
-	defer func() { conn.close() }()
+	var conn records
+	defer func() {
+		if conn != nil {
+			conn.close()
+		}
+	}()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(userPace/2 + rand.N(userPace)):
+		case <-time.After(u.pace/2 + rand.N(u.pace)):
 		}
 		if conn == nil {
-			conn = dialPatiently(ctx, u.addr)
+			conn = u.dial(ctx)
 		}
 		if conn == nil {
 			continue // nothing was sent
@@ -87,7 +98,7 @@ func (u *Users) run(ctx context.Context, client int) {
 }
 
 // call sends one call and keeps it.
-func (u *Users) call(conn *recordConn, op *linear.Op) {
+func (u *Users) call(conn records, op *linear.Op) {
 	if op.Kind == linear.Append {
 		op.Number = u.numbers.Add(1) // a number without an answer is not used again
 	}
@@ -101,6 +112,9 @@ func (u *Users) call(conn *recordConn, op *linear.Op) {
 	case linear.List:
 		op.Records, err = conn.list()
 		op.Seen = len(op.Records)
+	}
+	if errors.Is(err, errNotSent) {
+		return
 	}
 	now := time.Now()
 	op.Return, op.Known = now.Sub(u.began), err == nil

@@ -112,14 +112,19 @@ func (l *Lab) AddVMPool(ctx context.Context) error {
 }
 
 // UseRealVMs makes the hypervisors run virtual machines with libvirt and qemu. It needs PrepareVMs and
-// AddVMPool, and comes before AddHypervisors. The user for Ceph has the caps that OpenNebula's manual gives it.
+// AddVMPool, and comes before AddHypervisors.
 func (l *Lab) UseRealVMs(ctx context.Context) error {
-	const user = "client.libvirt"
-	key, err := l.Ceph(ctx, "auth", "get-or-create-key", user, "mon", "profile rbd", "osd", "profile rbd pool="+VMPool)
+	key, err := l.libvirtKey(ctx)
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.CopyFS(l.Shared("guest"), os.DirFS(filepath.Join(l.Work, "guest"))), writeFile(l.Shared("guest/key"), strings.TrimSpace(key), 0o600))
+	return errors.Join(os.CopyFS(l.Shared("guest"), os.DirFS(filepath.Join(l.Work, "guest"))), writeFile(l.Shared("guest/key"), key, 0o600))
+}
+
+// libvirtKey returns the key of the hosts' user for Ceph, which has the caps that OpenNebula's manual gives it.
+func (l *Lab) libvirtKey(ctx context.Context) (string, error) {
+	key, err := l.Ceph(ctx, "auth", "get-or-create-key", "client.libvirt", "mon", "profile rbd", "osd", "profile rbd pool="+VMPool)
+	return strings.TrimSpace(key), err
 }
 
 // AddVMDisk makes the disk of a virtual machine, with the default features of an image.
@@ -165,6 +170,8 @@ func (l *Lab) VMLives(id int) (lives []VMLife) {
 		case err != nil:
 		case verb == "found":
 			lives = append(lives, VMLife{Node: node, Found: count})
+		case verb == "moved" && len(lives) > 0: // by a migration, or from its saved memory
+			lives[len(lives)-1].Node = node
 		case verb == "wrote":
 			lastLifeOn(lives, node).Wrote = count
 		case verb == "failed":

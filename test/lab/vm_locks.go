@@ -40,11 +40,11 @@ signal.pause()
 // HoldVMDisks gives guests that are only processes a disk in Ceph, whose lock a client on the node holds until the node loses
 // power. It returns the addresses of the clients, and needs AddVMPool.
 func (l *Lab) HoldVMDisks(ctx context.Context, n *Node, ids []int) ([]string, error) {
-	key, err := l.Ceph(ctx, "auth", "get-or-create-key", "client.libvirt", "mon", "profile rbd", "osd", "profile rbd pool="+VMPool)
+	key, err := l.libvirtKey(ctx)
 	if err != nil {
 		return nil, err
 	}
-	argv := []string{"/usr/bin/python3", "-c", holdDisks, strings.TrimSpace(key)}
+	argv := []string{"/usr/bin/python3", "-c", holdDisks, key}
 	for _, id := range ids {
 		argv = append(argv, strconv.Itoa(id))
 	}

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,7 +15,7 @@ const vmFolder = SharedFolder + "/guests"
 
 // AddHypervisors makes all nodes KVM hosts, also after their next boots.
 func (l *Lab) AddHypervisors(ctx context.Context) error {
-	if err := os.MkdirAll(l.Shared("guests"), 0o755); err != nil {
+	if err := errors.Join(os.MkdirAll(l.Shared("guests"), 0o755), os.Chmod(l.Shared("guests"), 0o777)); err != nil { // qemu may run as oneadmin
 		return fmt.Errorf("make folder of guests: %w", err)
 	}
 	for _, n := range l.nodes {

@@ -123,7 +123,7 @@ func (s *storm) judge(ctx context.Context) (verdict, error) {
 // logs.
 func (s *storm) judgeRecords(ctx context.Context, v *verdict) error {
 	ops := s.users.Ops()
-	there, err := lab.ReadRecords(ctx, s.Address)
+	there, err := s.ReadRecords(ctx, s.Address)
 	if err != nil {
 		v.Violations = append(v.Violations, fmt.Sprintf("the records can't be read, and are not judged: %v", err))
 		return nil

@@ -25,7 +25,7 @@ func stoppedHolder(ctx context.Context, c *harness.Cluster) error {
 	if err := errors.Join(harness.NothingLost(t.Verdict), harness.Explained(t, "storage")); err != nil {
 		return err
 	}
-	before, err := lab.ReadRecords(ctx, c.Address)
+	before, err := c.ReadRecords(ctx, c.Address)
 	if err != nil {
 		return err
 	}

@@ -148,7 +148,7 @@ func hangAndWake(ctx context.Context, c *harness.Cluster) error {
 	if err := errors.Join(harness.NothingLost(t.Verdict), harness.Named(t, "storage")); err != nil {
 		return err
 	}
-	records, err := lab.ReadRecords(ctx, c.Address)
+	records, err := c.ReadRecords(ctx, c.Address)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package cloud
 
 import (
+	"cmp"
 	"context"
 	"encoding/xml"
 	"errors"
@@ -39,6 +40,8 @@ type Cloud struct {
 	// KeepsOldCopies means that a host is cut off from Ceph and stays on. The OSD's log then shows that only one copy writes.
 	KeepsOldCopies bool
 	Outside        *lab.Node // the KVM host without keepone
+
+	site realSite // empty with the stand-in
 }
 
 // Guest is a virtual machine as OpenNebula reports it.
@@ -87,25 +90,51 @@ func (o *Cloud) Oned(ctx context.Context, method string, args ...any) (string, e
 	return lab.CallOned(ctx, o.Address, harness.Session, method, args...)
 }
 
+// Read calls OpenNebula, and decodes the XML of its response.
+func (o *Cloud) Read(ctx context.Context, into any, method string, args ...any) error {
+	text, err := o.Oned(ctx, method, args...)
+	if err != nil {
+		return err
+	}
+	if err := xml.Unmarshal([]byte(text), into); err != nil {
+		return fmt.Errorf("%s: %w", method, err)
+	}
+	return nil
+}
+
+// Allocate creates an object, and returns its ID.
+func (o *Cloud) Allocate(ctx context.Context, kind string, args ...any) (int, error) {
+	text, err := o.Oned(ctx, "one."+kind+".allocate", args...)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(text)
+}
+
+// HostID returns the ID that a node has in OpenNebula.
+func (o *Cloud) HostID(n *lab.Node) int { return o.site.firstHost + n.Index - 1 }
+
+// VMTemplate returns the template of a guest with some more lines.
+func (o *Cloud) VMTemplate(lines string) string { return lines + "\nNAME = guest\n" + o.site.guest }
+
+// standInDatastore is the stand-in's system datastore on Ceph.
+const standInDatastore = 100
+
 // OnLocalDatastore is a line of a template for deploy. With it the deployment names no datastore, and OpenNebula takes
 // its local one.
 const OnLocalDatastore = "LOCAL = yes"
 
 // Deploy creates a virtual machine on a host, and returns its ID.
 func (o *Cloud) Deploy(ctx context.Context, host, template string) (int, error) {
-	text, err := o.Oned(ctx, "one.vm.allocate", template+"\nNAME = guest", true)
+	id, err := o.Allocate(ctx, "vm", o.VMTemplate(template), true)
 	if err != nil {
 		return 0, err
-	}
-	id, err := strconv.Atoi(text)
-	if err != nil {
-		return 0, fmt.Errorf("read ID: %w", err)
 	}
 	on, err := strconv.Atoi(host)
 	if err != nil {
 		return 0, fmt.Errorf("read ID: %w", err)
 	}
-	datastore := 100 // on Ceph
+	datastore := cmp.Or(o.site.systemDatastore, standInDatastore)
 	if strings.Contains(template, OnLocalDatastore) {
 		datastore = -1
 	}
@@ -113,18 +142,13 @@ func (o *Cloud) Deploy(ctx context.Context, host, template string) (int, error) 
 	return id, err
 }
 
+// VMs returns the virtual machines that are not done.
 func (o *Cloud) VMs(ctx context.Context) ([]VM, error) {
-	text, err := o.Oned(ctx, "one.vmpool.info", -2, -1, -1, -1)
-	if err != nil {
-		return nil, err
-	}
 	var pool struct {
 		VMs []VM `xml:"VM"`
 	}
-	if err := xml.Unmarshal([]byte(text), &pool); err != nil {
-		return nil, fmt.Errorf("read virtual machines: %w", err)
-	}
-	return pool.VMs, nil
+	err := o.Read(ctx, &pool, "one.vmpool.info", -2, -1, -1, -1)
+	return pool.VMs, err
 }
 
 // VMsOn returns the virtual machines that OpenNebula counts on a node.
@@ -195,13 +219,17 @@ func (o *Cloud) StartedOnce(ids []int, lost *lab.Node) error {
 	return nil
 }
 
-// Log returns the log of the stand-in front-end.
+// Log returns the log of the front-end.
 func (o *Cloud) Log(ctx context.Context) string {
 	holder, _, err := o.Holder(ctx, o.AnyUp())
 	if err != nil {
 		return err.Error()
 	}
-	text, err := holder.Exec(ctx, "cat", "/var/lib/keepone/volumes/"+harness.Service+"/rootfs/var/lib/one/oned.log")
+	script := "cat var/lib/one/oned.log"
+	if o.HasRealFrontend() {
+		script = "cd var/log/one && grep -v 'Req:\\|\\[D\\]' oned.log; tail -n 60 monitor.log oneflow.log [0-9]*.log; true"
+	}
+	text, err := harness.Sh(ctx, holder, "cd "+harness.VolumeDir+"/rootfs && "+script)
 	if err != nil {
 		return err.Error()
 	}

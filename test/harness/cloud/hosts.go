@@ -22,7 +22,7 @@ const BootLimit = 90 * time.Second
 // Estate is a cloud whose virtual machines keepone restarts.
 type Estate struct {
 	*Cloud
-	real       bool          // the guests are machines of qemu, and not processes that stand for them
+	real       bool          // the stand-in's guests are machines with Linux, and not processes that stand for them
 	All        []int         // IDs
 	EndedLives map[int]int   // how many boots of each real guest are over
 	Away       []*lab.Node   // are on, and do not answer
@@ -47,9 +47,12 @@ const (
 
 // AddKVMHosts is AddEstate without the setup.
 func AddKVMHosts(ctx context.Context, c *harness.Cluster, real bool, driver string) (*Estate, error) {
-	s := &Estate{Cloud: &Cloud{Cluster: c}, real: real, EndedLives: map[int]int{}}
+	s := &Estate{Cloud: &Cloud{Cluster: c}, real: real && !c.HasRealFrontend(), EndedLives: map[int]int{}}
 	if err := c.AddVMPool(ctx); err != nil {
 		return nil, err
+	}
+	if c.HasRealFrontend() {
+		return s, s.addRealHosts(ctx)
 	}
 	if real {
 		if err := c.UseRealVMs(ctx); err != nil {
@@ -115,10 +118,17 @@ func (s *Estate) SetUp(ctx context.Context, want ...string) error {
 
 // HostStates returns the state of each of OpenNebula's hosts, in the order of the nodes.
 func (s *Estate) HostStates(ctx context.Context) (states []int, err error) {
-	text, err := s.Oned(ctx, "one.hostpool.info")
-	for _, host := range strings.Split(text, "<STATE>")[1:] {
-		state, _ := strconv.Atoi(host[:1]) // a wrong one is not the expected one
-		states = append(states, state)
+	var pool struct {
+		Hosts []struct {
+			Name  string `xml:"NAME"`
+			State int    `xml:"STATE"`
+		} `xml:"HOST"`
+	}
+	err = s.Read(ctx, &pool, "one.hostpool.info")
+	for _, host := range pool.Hosts {
+		if !slices.Contains(s.site.foreignHosts, host.Name) {
+			states = append(states, host.State)
+		}
 	}
 	return states, err
 }
@@ -154,7 +164,7 @@ func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (
 				return nil, err
 			}
 		}
-		id, err := s.Deploy(ctx, strconv.Itoa(n.Index-1), template)
+		id, err := s.Deploy(ctx, strconv.Itoa(s.HostID(n)), template)
 		if err != nil {
 			return nil, err
 		}
@@ -165,7 +175,7 @@ func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (
 
 // AwaitWrites waits until real guests have written to their disks since their last start, and respond to a client.
 func (s *Estate) AwaitWrites(ctx context.Context, ids []int) error {
-	if !s.real {
+	if !s.real && !s.HasRealFrontend() {
 		return nil
 	}
 	return harness.Await(ctx, BootLimit, fmt.Sprintf("writes of the virtual machines %v", ids), func() error {
@@ -174,6 +184,9 @@ func (s *Estate) AwaitWrites(ctx context.Context, ids []int) error {
 			lives := s.VMLives(id)
 			if n := len(lives); err != nil || n == 0 || lives[n-1].Node != starts[len(starts)-1] || lives[n-1].Wrote == 0 || s.EndedLives[id] >= n {
 				return errors.Join(err, fmt.Errorf("%d was started on %v, and has booted as %+v", id, starts, lives))
+			}
+			if !s.real { // a boot sector has no network
+				continue
 			}
 			if node, err := lab.VMRun(ctx, id, "echo $node"); node != starts[len(starts)-1] {
 				return errors.Join(err, fmt.Errorf("%d was started on %v, and a client reaches it on %q", id, starts, node))
