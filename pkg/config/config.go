@@ -30,7 +30,7 @@ type Options struct {
 	UserInput bool
 	// Growing allows two nodes, which a cluster has while it is being built.
 	Growing bool
-	// FormerDefaults reads the document as a cluster below core.LevelSafeDefaults does: without scheduled snapshots, and with
+	// FormerDefaults reads the document as a cluster below core.LevelSafeDefaults does: without scheduled snapshots or repairs, and with
 	// the kernel's mapper. All members then agree on its meaning, whichever version applies a change.
 	FormerDefaults bool
 }

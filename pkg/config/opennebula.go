@@ -17,10 +17,12 @@ func openNebulaSettings(s *core.ServiceSpec) settingTable {
 			effect: EffectAtOnce,
 		},
 		{
-			key: "reconcile", example: `"auto"`,
-			field:  stringField{to: &s.Reconcile, byDefault: "report", oneOf: []string{"report", core.ReconcileAuto}, storesDefaultAsEmpty: true},
-			about:  "After a failover of the front-end, `\"report\"` lists what needs repair in OpenNebula, and `\"auto\"` repairs it",
-			effect: EffectAtOnce, consequence: "after the next failover",
+			key: "reconcile", defaultIs: `"auto"`, example: `"report"`,
+			field: stringField{to: &s.Reconcile, oneOf: []string{core.ReconcileAuto, core.ReconcileReport}},
+			about: "After a failure, `\"auto\"` makes the repairs in OpenNebula that are safe, and `\"report\"` only lists them. " +
+				"Without the setup, a host is fenced for a repair only if you write `\"auto\"`",
+			showsDefault: true,
+			effect:       EffectAtOnce, consequence: "after the next failover",
 		},
 		{
 			key: "restart_by", example: `"hook"`,

@@ -74,6 +74,9 @@ func readService(s section, cluster string) servicePart {
 	}
 	part.Restart = readRestart(s.table("restart"))
 	openNebulaSettings(&part.ServiceSpec).read(s.table("opennebula"))
+	if s.r.hasFormerDefaults && part.Reconcile == core.ReconcileReport {
+		part.Reconcile = ""
+	}
 	return part
 }
 

@@ -86,9 +86,19 @@ func (s *Spec) MachineOf(hostName string) (NodeName, bool) {
 	return "", false
 }
 
-// ReconcileAuto is the value of ServiceSpec.Reconcile with which keepone repairs OpenNebula's state
-// after each failover by itself.
-const ReconcileAuto = "auto"
+// The values of ServiceSpec.Reconcile.
+const (
+	ReconcileAuto   = "auto"   // keepone repairs OpenNebula's state after each failure
+	ReconcileReport = "report" // keepone only lists the repairs
+)
+
+// RepairsItself reports whether keepone makes the safe repairs in a front-end without a request.
+func (s *State) RepairsItself(spec ServiceSpec) bool {
+	if spec.Reconcile == "" {
+		return s.Level >= LevelSafeDefaults
+	}
+	return spec.Reconcile == ReconcileAuto
+}
 
 // GuestsSpec configures how the VMs of a front-end's lost host are restarted. A zero field means the default.
 type GuestsSpec struct {

@@ -196,8 +196,7 @@ type ServiceSpec struct {
 	// 0: DefaultMoveAfter.
 	MoveAfter time.Duration `json:",omitempty"`
 	Backup    BackupSpec    `json:",omitzero"`
-	// Reconcile: ReconcileAuto, or empty if keepone only reports what to repair in OpenNebula after a
-	// failover.
+	// Reconcile is ReconcileAuto, ReconcileReport or empty, see State.RepairsItself.
 	Reconcile string      `json:",omitempty"`
 	Guests    GuestsSpec  `json:",omitzero"`
 	Shares    []ShareSpec `json:",omitempty"`

@@ -34,6 +34,11 @@ var (
 		ID: "unit", Title: "A unit of the front-end has failed", Rank: status.RankServiceDown,
 		Notified: status.ByEvents,
 	})
+	// kindDownUnit needs no further delay, because the holder has waited before it reports a unit.
+	kindDownUnit = status.Declare(status.Kind{
+		ID: "unit-down", Title: "A part of OpenNebula does not run", Rank: status.RankAtRisk,
+		After: 10 * time.Second, AllowsPlannedWork: true,
+	})
 	kindRestart      = status.Declare(status.Kind{ID: "restart", Title: "The front-end needs a restart", Rank: status.RankNotice})
 	kindLocks        = status.Declare(status.Kind{ID: "locks", Title: "The locks of lost VMs were not removed", Rank: status.RankNotice})
 	kindStoppedVMs   = status.Declare(status.Kind{ID: "stopped-vms", Title: "VMs have not started after a shutdown", Rank: status.RankAtRisk})

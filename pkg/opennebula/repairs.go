@@ -30,11 +30,13 @@ type Reconciled struct {
 
 // Finding is one thing that the loss of the front-end or of a host has left in OpenNebula.
 type Finding struct {
-	Host    string        // in OpenNebula
-	Node    core.NodeName // the node or [[host]]; empty: none has the host's name
-	VM      int           // its ID; NoVM: the finding is about the host
-	Name    string        // of the VM
-	State   string        // of the VM or the host, as OpenNebula shows it
+	Host string        // in OpenNebula
+	Node core.NodeName // the node or [[host]]; empty: none has the host's name
+	VM   int           // its ID; NoVM: the finding is about the host
+	Name string        // of the VM
+	// Object names a backup job or a service of OneFlow, such as "service shop". Such a finding has no host and no VM.
+	Object  string `json:",omitempty"`
+	State   string // of the VM or the host, as OpenNebula shows it
 	Reason  string
 	Command string // as an operator types it; may be empty
 	Needs   Needs
@@ -56,17 +58,57 @@ const (
 )
 
 // Text names the finding in one line.
-func (f Finding) Text() string {
-	if f.VM == NoVM {
-		return fmt.Sprintf("host %s (%s): %s", f.Host, f.State, f.Reason)
+func (f Finding) Text() string { return f.Subject() + ": " + f.Reason }
+
+// Subject names what the finding is about, with its state.
+func (f Finding) Subject() string {
+	switch {
+	case f.Object != "":
+		return fmt.Sprintf("%s (%s)", f.Object, f.State)
+	case f.VM == NoVM:
+		return fmt.Sprintf("host %s (%s)", f.Host, f.State)
 	}
-	return fmt.Sprintf("VM %s on %s (%s): %s", f.Name, f.Host, f.State, f.Reason)
+	return fmt.Sprintf("VM %s on %s (%s)", f.Name, f.Host, f.State)
 }
 
 // RepairsLeft is what a front-end's holder reports for the status.
 type RepairsLeft struct {
 	Count int
 	First string // finding
+	// Named contains the first findings.
+	Named []NamedRepair `json:",omitempty"`
+}
+
+// NamedRepair is a finding in the status.
+type NamedRepair struct{ Subject, Command string }
+
+// maxNamedRepairs limits the report of a node.
+const maxNamedRepairs = 12
+
+// Add counts a finding.
+func (l *RepairsLeft) Add(f Finding) {
+	l.Count++
+	f.Name = strings.ReplaceAll(core.Truncate(f.Name, maxNameLen), "`", "'") // backquotes mark commands
+	f.Object = strings.ReplaceAll(f.Object, "`", "'")
+	if l.First == "" {
+		l.First = f.Text()
+	}
+	if len(l.Named) < maxNamedRepairs {
+		l.Named = append(l.Named, NamedRepair{Subject: f.Subject(), Command: f.Command})
+	}
+}
+
+// steps returns what an operator can do.
+func (l RepairsLeft) steps(service string) []string {
+	steps := []string{"`keepone opennebula reconcile " + service + "` says what to check before each command. With --apply it runs those that are safe"}
+	for _, named := range l.Named {
+		if named.Command == "" {
+			steps = append(steps, "For "+named.Subject+": wait")
+		} else {
+			steps = append(steps, fmt.Sprintf("For %s: `%s`", named.Subject, named.Command))
+		}
+	}
+	return steps
 }
 
 // Repairs is the output of `keepone opennebula reconcile -o json`.
@@ -84,6 +126,8 @@ type Repair struct {
 	Node string `json:"node"`
 	VM   int    `json:"vm"`   // ID of the VM. -1: the finding is about the host
 	Name string `json:"name"` // of the VM, or empty
+	// a backup job or a service that `oneflow` lists, such as "service shop", or empty. With one, "host" is empty and "vm" is -1
+	Object string `json:"object"`
 	// of the VM or the host, as OpenNebula names it. "not in OpenNebula": the VM runs there, and
 	// OpenNebula does not know it. "not asked": keepone does not know which VMs run on the host
 	State  string `json:"state"`
@@ -104,7 +148,7 @@ func NewRepairs(service core.ServiceName, found Reconciled) Repairs {
 	r := Repairs{Schema: status.Schema, Service: string(service), Findings: []Repair{}}
 	for _, f := range found.Findings {
 		r.Findings = append(r.Findings, Repair{
-			f.Host, string(f.Node), f.VM, f.Name, f.State, f.Reason, f.Command, string(f.Needs), f.Done, f.Failure, f.Text(),
+			f.Host, string(f.Node), f.VM, f.Name, f.Object, f.State, f.Reason, f.Command, string(f.Needs), f.Done, f.Failure, f.Text(),
 		})
 		if f.Needs != NeedsWait && !f.Done {
 			r.Bad++
@@ -161,7 +205,7 @@ func RepairsText(w io.Writer, r Repairs, style terminal.Style) error {
 		p.Line("Nothing is left to repair in OpenNebula.")
 	}
 	if slices.ContainsFunc(r.Findings, func(f Repair) bool { return !f.Done && strings.HasPrefix(f.Command, "one") }) {
-		p.Line("\n`onevm` and `onehost` are in the front-end's container.")
+		p.Line("\nOpenNebula's commands, such as `onevm`, are in the front-end's container.")
 	}
 	return p.Print(w)
 }

@@ -28,7 +28,7 @@ func TestEachRepairIsListedOnceUnderWhatItNeeds(t *testing.T) {
 	const (
 		vm        = "VM db on n1 (UNKNOWN): why."
 		toApply   = "To repair with `--apply`, or by hand: "
-		container = " `onevm` and `onehost` are in the front-end's container."
+		container = " OpenNebula's commands, such as `onevm`, are in the front-end's container."
 	)
 	resume, doubtful := vmFinding(NeedsCommand, "onevm resume 7"), vmFinding(NeedsOperator, "onevm resume 7")
 	for name, c := range map[string]struct {

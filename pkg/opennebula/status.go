@@ -42,7 +42,7 @@ func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 				Kind: KindRepair, Subject: status.AboutService(name),
 				Title: status.Fact("a failure has left something to repair in OpenNebula"),
 				Cause: andMore(left.First, left.Count),
-				Steps: []string{"`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe"},
+				Steps: left.steps(svc.Name),
 			})
 		}
 		awaitsRepair := snapshot.State.Services[name].Grant.AwaitsRepair()
@@ -62,6 +62,7 @@ func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {
 		}
 	}
 	driverProblems(snapshot, s, list)
+	downUnitProblems(snapshot, s, list)
 	monitoringProblems(snapshot, s, list)
 	crashProblems(snapshot, list)
 }

@@ -169,3 +169,8 @@ func (onedOf) Version(context.Context) (string, error) { return "6.10.0", nil }
 
 // ResetReady does nothing, because the VMs of the simulator do not report READY.
 func (onedOf) ResetReady(context.Context, int) error { return nil }
+
+// Plan returns no plan, because the simulator's users migrate their VMs themselves.
+func (onedOf) Plan(context.Context, int) (oned.Plan, error) { return oned.Plan{}, nil }
+
+func (onedOf) DeletePlan(context.Context, int) error { return errors.New("there is no plan") }

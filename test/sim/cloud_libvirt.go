@@ -90,7 +90,7 @@ func (c *cloud) powerOff(g *simVM, hard bool) {
 			c.hasShutDown(g, false)
 			return
 		}
-		s := &session{front: c.front()}
+		s := &session{g: g, front: c.front(), opens: c.w.now}
 		h.sessions = append(h.sessions, s)
 		c.awaitExit(g, h, s, c.w.now+driverPatience, turn)
 	})

@@ -263,6 +263,7 @@ func (d *daemon) newFrontEndJobs(server *requests.Server) opennebuladaemon.Jobs 
 		ListVMs:     d.listVMs,
 		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
 		ListCrashes: d.listCrashes,
+		Operations:  operationsOf{d},
 	}
 	return opennebuladaemon.NewJobs(a, opennebuladaemon.Parts{
 		Locks:       vmLocks{c, d},

@@ -93,6 +93,12 @@ func (d *daemon) respond(method string, args callArgs) (string, error) {
 		return "<CLUSTER_POOL></CLUSTER_POOL>", nil
 	case "one.vmgrouppool.info":
 		return "<VM_GROUP_POOL></VM_GROUP_POOL>", nil
+	case "one.backupjobpool.info":
+		return "<BACKUPJOB_POOL></BACKUPJOB_POOL>", nil
+	case "one.documentpool.info":
+		return "<DOCUMENT_POOL></DOCUMENT_POOL>", nil
+	case "one.cluster.info":
+		return "<CLUSTER></CLUSTER>", nil
 	case "one.vdcpool.info":
 		return "<VDC_POOL></VDC_POOL>", nil
 	case "one.user.info":

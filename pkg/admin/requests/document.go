@@ -131,6 +131,7 @@ func NewDefaults(state core.State) (*core.Configure, error) {
 		if now := read.Service(service.Name); now != nil {
 			spec.Services[i].Volume.Mapper = now.Volume.Mapper
 			spec.Services[i].Volume.Snapshots = now.Volume.Snapshots
+			spec.Services[i].Reconcile = now.Reconcile
 		}
 	}
 	return new(compare(state, spec, state.Document.Text, 0).command), nil

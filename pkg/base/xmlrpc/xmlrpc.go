@@ -114,7 +114,7 @@ func parseXML(body []byte) (Answer, error) {
 		return Answer{}, fmt.Errorf("response is not XML-RPC (%s): %q", SyntaxError(err), Excerpt(string(body)))
 	}
 	if response.Fault != nil {
-		return Answer{}, fmt.Errorf("XML-RPC fault: %s", faultText(*response.Fault))
+		return Answer{}, faultOf(*response.Fault)
 	}
 	if len(response.Params) != 1 || len(response.Params[0].Array) < 2 {
 		return Answer{}, fmt.Errorf("response is not from OpenNebula: %q", Excerpt(string(body)))
@@ -177,19 +177,32 @@ func (e *Refusal) Login() bool {
 	return e.Code == CodeAuthentication || e.Code == CodeAuthorization
 }
 
-func faultText(fault value) string {
+// Fault is the error of a call that the server has not understood.
+type Fault struct {
+	Code int
+	text string
+}
+
+// CodeNoMethod is the Code for a method that the server does not have.
+const CodeNoMethod = -506
+
+func (f *Fault) Error() string { return "XML-RPC fault: " + f.text }
+
+func faultOf(fault value) *Fault {
+	var f Fault
 	code, text := "", ""
 	for _, m := range fault.Members {
 		switch m.Name {
 		case "faultCode":
 			if n, ok := m.Value.number(); ok {
-				code = strconv.Itoa(n)
+				f.Code, code = n, strconv.Itoa(n)
 			}
 		case "faultString":
 			text = m.Value.text()
 		}
 	}
-	return Excerpt(strings.TrimSpace(code + " " + text))
+	f.text = Excerpt(strings.TrimSpace(code + " " + text))
+	return &f
 }
 
 // SyntaxError returns the error of the XML parser, which may quote the whole response, as a short line.

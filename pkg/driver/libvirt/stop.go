@@ -39,17 +39,18 @@ func Destroy(ctx context.Context, run Exec, vms []int) (Results, error) {
 }
 
 // stopScript takes a command of virsh and the names of the VMs. It prints one line for each VM. Each VM gets a virsh of its
-// own, because a guest agent that hangs blocks its request for a minute.
+// own, because a shutdown through a guest agent returns only when the guest has stopped. So its timeout, with the exit
+// code 124, counts as accepted.
 const stopScript = `ask() { timeout 4 virsh --quiet --connect qemu:///system "$@" 2>&1; }
 stop() {
 	if ! said=$(ask dumpxml "$1"); then outcome=failed
 	elif [ "${said#*<tpm }" != "$said" ]; then outcome=tpm said=
-	elif said=$(ask %s "$1"); then outcome=accepted said=
+	elif said=$(ask %[1]s "$1") || [ $?%[1]s = 124shutdown ]; then outcome=accepted said=
 	else outcome=failed
 	fi
 	printf '%%s %%s %%.120s\n' "$1" $outcome "$(printf %%s "$said" | tr '\n' ' ')"
 }
-for name in %s; do stop "$name" & done
+for name in %[2]s; do stop "$name" & done
 wait`
 
 func stop(ctx context.Context, run Exec, command string, vms []int) (Results, error) {

@@ -54,25 +54,33 @@ func (c *Client) CephPools(ctx context.Context) ([]string, error) {
 	return slices.Sorted(maps.Keys(pools)), err
 }
 
-// MonitoringInterval returns how often OpenNebula monitors a host, or 0 if its configuration has no such value.
-// OpenNebula's host hook reads the same value. Up to OpenNebula 6.8 only a user whose primary group is oneadmin
-// may read the configuration. For others the interval is 0.
-func (c *Client) MonitoringInterval(ctx context.Context) (time.Duration, error) {
+// Configuration contains values of oned.conf.
+type Configuration struct {
+	// MonitoringInterval is how often OpenNebula monitors a host, or 0. OpenNebula's host hook reads the same value.
+	MonitoringInterval time.Duration
+	Datastores         string // the directory of the datastores on the hosts
+}
+
+// Configuration returns what oned has read at its start. Up to OpenNebula 6.8 only a user whose primary group is oneadmin
+// may read it. Others get the defaults.
+func (c *Client) Configuration(ctx context.Context) (Configuration, error) {
+	const defaultDatastores = "/var/lib/one/datastores"
 	answer, err := c.call(ctx, "one.system.config")
 	if errors.Is(err, ErrNotPermitted) {
-		return 0, nil
+		return Configuration{Datastores: defaultDatastores}, nil
 	}
 	if err != nil {
-		return 0, err
+		return Configuration{}, err
 	}
 	var config struct {
-		XMLName xml.Name `xml:"OPENNEBULA_CONFIGURATION"`
-		Seconds int      `xml:"MONITORING_INTERVAL_HOST"`
+		XMLName    xml.Name `xml:"OPENNEBULA_CONFIGURATION"`
+		Seconds    int      `xml:"MONITORING_INTERVAL_HOST"`
+		Datastores string   `xml:"DATASTORE_LOCATION"`
 	}
 	if err := xml.Unmarshal([]byte(answer.Text()), &config); err != nil {
-		return 0, fmt.Errorf("read OpenNebula's configuration: %s", xmlrpc.SyntaxError(err))
+		return Configuration{}, fmt.Errorf("read OpenNebula's configuration: %s", xmlrpc.SyntaxError(err))
 	}
-	return time.Duration(config.Seconds) * time.Second, nil
+	return Configuration{MonitoringInterval: time.Duration(config.Seconds) * time.Second, Datastores: cmp.Or(config.Datastores, defaultDatastores)}, nil
 }
 
 // DrainedHosts returns the IDs of the hosts with keepone's mark, see MarkDrained.

@@ -5,28 +5,38 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 )
 
 // RunInFrontEnd runs a command in the front-end, and returns its exit code and output.
 type RunInFrontEnd func(ctx context.Context, argv []string) (code int, output string, err error)
 
-// ReadDatabase returns the database that oned.conf names. found is false if the front-end has no such file.
-func ReadDatabase(ctx context.Context, run RunInFrontEnd) (d Database, found bool, err error) {
+// OnedSettings contains the values of oned.conf that keepone needs before oned responds.
+type OnedSettings struct {
+	Database Database
+	Listens  netip.AddrPort // its address or its port is zero if the file does not set it
+}
+
+// ReadSettings reads oned.conf. found is false if the front-end has no such file.
+func ReadSettings(ctx context.Context, run RunInFrontEnd) (s OnedSettings, found bool, err error) {
 	// Without its comments, the file is far below the limit for the output of a command.
 	code, text, err := run(ctx, []string{"sh", "-c", `[ ! -e "$0" ] || exec sed '/^[[:space:]]*#/d' "$0"`, OnedConf})
 	if err == nil && code != 0 {
 		err = fmt.Errorf("exit code %d", code) // the output may contain the password
 	}
 	if err != nil {
-		return d, false, fmt.Errorf("read %s: %w", OnedConf, err)
+		return s, false, fmt.Errorf("read %s: %w", OnedConf, err)
 	}
 	conf, err := ParseConf(text)
 	if err != nil {
-		return d, false, fmt.Errorf("read %s: %w", OnedConf, err)
+		return s, false, fmt.Errorf("read %s: %w", OnedConf, err)
 	}
-	d = Database{Backend: strings.ToLower(conf.Get("DB", "BACKEND")), Server: strings.TrimSpace(conf.Get("DB", "SERVER"))}
-	return d, text != "", nil
+	s.Database = Database{Backend: strings.ToLower(conf.Get("DB", "BACKEND")), Server: strings.TrimSpace(conf.Get("DB", "SERVER"))}
+	address, _ := netip.ParseAddr(strings.TrimSpace(conf.Get("", "LISTEN_ADDRESS")))
+	port, _ := strconv.ParseUint(strings.TrimSpace(conf.Get("", "PORT")), 10, 16)
+	s.Listens = netip.AddrPortFrom(address, uint16(port))
+	return s, text != "", nil
 }
 
 // IsOutside reports whether the database is on another machine than the front-end, which has the addresses own. A name that

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/xml"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,11 @@ type Details struct {
 	DiskNames []string
 	// Ready means that its guest has reported READY = YES through OneGate, perhaps in an earlier boot.
 	Ready bool
+
+	Hotplug        Hotplug
+	SecurityGroups []int
+	// NeedsCopyBack means that the newest data of a persistent disk may be only in the VM's directory.
+	NeedsCopyBack bool
 }
 
 // Placement is a time that a VM spent on one host. A step that was not reached has the zero time.
@@ -121,6 +127,9 @@ func (v vmDocument) details() Details {
 	d.HostFiles = d.TPM != "" || IsUEFI(d.Firmware)
 	d.Raw = rawOf(v.Template.Raw)
 	d.Lock = v.Lock
+	d.Hotplug = v.Template.hotplug()
+	d.SecurityGroups = v.Template.securityGroups()
+	d.NeedsCopyBack = slices.ContainsFunc(v.Template.Disks, vmDisk.needsCopyBack)
 	d.Ready = isYes(v.User.Ready)
 	d.DiskNames = v.Template.diskNames(v.ID)
 	d.DeployID, d.Needs = v.DeployID, needsOf(v.ID, v.Template, v.User)

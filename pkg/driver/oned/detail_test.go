@@ -54,8 +54,8 @@ func TestCloud(t *testing.T) {
 	if shared, err := client.SharedDatastores(t.Context()); err != nil || !reflect.DeepEqual(shared, map[int]bool{0: false, 2: false, 100: true}) {
 		t.Errorf("SharedDatastores = %v, %v", shared, err)
 	}
-	if every, err := client.MonitoringInterval(t.Context()); err != nil || every != time.Minute {
-		t.Errorf("MonitoringInterval = %v, %v", every, err)
+	if config, err := client.Configuration(t.Context()); err != nil || config.MonitoringInterval != time.Minute {
+		t.Errorf("MonitoringInterval = %v, %v", config, err)
 	}
 	if drained, err := client.DrainedHosts(t.Context()); err != nil || !reflect.DeepEqual(drained, map[int]bool{1: true}) {
 		t.Errorf("DrainedHosts = %v, %v", drained, err)

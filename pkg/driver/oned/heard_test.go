@@ -35,11 +35,11 @@ func TestConfigurationNotPermitted(t *testing.T) {
 	client := connect(t, answers{"one.system.config": func([]string) any {
 		return refusal{0x200, "The oned configuration can only be retrieved by users in the oneadmin group"}
 	}}, "pa<ss&")
-	if every, err := client.MonitoringInterval(t.Context()); err != nil || every != 0 {
-		t.Errorf("MonitoringInterval = %s, %v", every, err)
+	if config, err := client.Configuration(t.Context()); err != nil || config.MonitoringInterval != 0 {
+		t.Errorf("MonitoringInterval = %s, %v", config, err)
 	}
 	wrong := connect(t, answers{}, "another")
-	if _, err := wrong.MonitoringInterval(t.Context()); err == nil || !strings.Contains(err.Error(), oned.ErrLogin.Error()) {
+	if _, err := wrong.Configuration(t.Context()); err == nil || !strings.Contains(err.Error(), oned.ErrLogin.Error()) {
 		t.Errorf("with a wrong password: %v", err)
 	}
 }

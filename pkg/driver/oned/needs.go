@@ -82,7 +82,7 @@ type vmTemplate struct {
 	Disks        []vmDisk     `xml:"DISK"`
 	Raw          []rawSection `xml:"RAW"`
 	ContextDisk  string       `xml:"CONTEXT>DISK_ID"`
-	NICs         []NIC        `xml:"NIC"`
+	NICs         []vmNIC      `xml:"NIC"`
 	Kernel       string       `xml:"OS>KERNEL_DS"`
 	Initrd       string       `xml:"OS>INITRD_DS"`
 	Topology     element      `xml:"TOPOLOGY"`
@@ -99,16 +99,25 @@ type userTemplate struct {
 }
 
 type vmDisk struct {
-	ID         string `xml:"DISK_ID"`
-	Type       string `xml:"TYPE"`
-	DiskType   string `xml:"DISK_TYPE"`
-	Driver     string `xml:"TM_MAD"`
-	Source     string `xml:"SOURCE"`
-	Clone      string `xml:"CLONE"`
-	Persistent string `xml:"PERSISTENT"`
-	Pool       string `xml:"POOL_NAME"`
-	ReadOnly   string `xml:"READONLY"`
-	Shareable  string `xml:"SHAREABLE"`
+	ID           string `xml:"DISK_ID"`
+	Type         string `xml:"TYPE"`
+	DiskType     string `xml:"DISK_TYPE"`
+	Driver       string `xml:"TM_MAD"`
+	Source       string `xml:"SOURCE"`
+	Clone        string `xml:"CLONE"`
+	Persistent   string `xml:"PERSISTENT"`
+	Pool         string `xml:"POOL_NAME"`
+	ReadOnly     string `xml:"READONLY"`
+	Shareable    string `xml:"SHAREABLE"`
+	Target       string `xml:"TARGET"`
+	Attach       string `xml:"ATTACH"`
+	SystemDriver string `xml:"TM_MAD_SYSTEM"`
+}
+
+type vmNIC struct {
+	NIC
+	Attach string `xml:"ATTACH"`
+	Groups string `xml:"SECURITY_GROUPS"`
 }
 
 // defaultPool is that of a Ceph datastore without POOL_NAME.
@@ -122,7 +131,9 @@ func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
 	cpu, _ := strconv.ParseFloat(strings.TrimSpace(t.CPU), 32)
 	n := Needs{Size: Size{Memory: memory << 10, CPU: int64(math.Round(cpu * 100))}, PCI: len(t.PCI) > 0}
 	n.readSettings(u.Others)
-	n.NICs = t.NICs
+	for _, nic := range t.NICs {
+		n.NICs = append(n.NICs, nic.NIC)
+	}
 	n.Topology = topologyOf(t.Topology, t.NUMANodes)
 	n.BootFiles = t.Kernel != "" || t.Initrd != ""
 	for _, text := range []string{t.Requirements, u.Requirements} {

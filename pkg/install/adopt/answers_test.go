@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// oned answers like OpenNebula 6.10, with an escaped list in a string.
-func oned(t *testing.T, hosts string) dialer {
+// fakeOned answers like OpenNebula 6.10, with an escaped list in a string.
+func fakeOned(t *testing.T, hosts string) dialer {
 	t.Helper()
 	return func(context.Context) (net.Conn, error) {
 		client, server := net.Pipe()
@@ -47,11 +47,11 @@ func oned(t *testing.T, hosts string) dialer {
 func TestAnswers(t *testing.T) {
 	const host = "&lt;HOST&gt;&lt;ID&gt;%d&lt;/ID&gt;&lt;NAME&gt;kvm%[1]d&lt;/NAME&gt;&lt;/HOST&gt;"
 	one, two := fmt.Sprintf(host, 1), fmt.Sprintf(host, 2)
-	before, err := ask(t.Context(), oned(t, "&lt;HOST_POOL&gt;"+one+two+"&lt;/HOST_POOL&gt;"), "oneadmin:a&b")
+	before, err := ask(t.Context(), fakeOned(t, "&lt;HOST_POOL&gt;"+one+two+"&lt;/HOST_POOL&gt;"), "oneadmin:a&b")
 	if err != nil || before.Version != "6.10.0" || before.String() != "2 hosts, 0 VMs, 0 users, 0 images" {
 		t.Fatalf("%+v, %v", before, err)
 	}
-	after, err := ask(t.Context(), oned(t, "&lt;HOST_POOL&gt;"+one+"&lt;/HOST_POOL&gt;"), "oneadmin:a&b")
+	after, err := ask(t.Context(), fakeOned(t, "&lt;HOST_POOL&gt;"+one+"&lt;/HOST_POOL&gt;"), "oneadmin:a&b")
 	if err != nil || !slices.Equal(before.Missing(after), []string{"hosts 2 kvm2"}) || len(after.Missing(before)) > 0 {
 		t.Errorf("%v, %v", before.Missing(after), err)
 	}

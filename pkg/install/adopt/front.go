@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/driver/debian"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 )
 
 // Front is what inspect.sh finds on the machine with the old front-end.
@@ -46,6 +47,7 @@ type Front struct {
 
 	loginHome        string   // of the user who has logged in
 	location         string   // DATASTORE_LOCATION of oned.conf, or empty
+	listenAddress    string   // of oned.conf, or empty
 	databasePortText string   // as in oned.conf
 	onedUnits        []string // the units and scopes in which a process of oned runs
 
@@ -178,6 +180,9 @@ func parseFront(text string) (Front, error) {
 	}
 	conf := strings.Join(s["oned"], "\n")
 	f.Database, f.ServerID = parseOned(conf)
+	if parsed, err := oned.ParseConf(conf + "\n"); err == nil {
+		f.listenAddress = parsed.Get("", "LISTEN_ADDRESS")
+	}
 	f.databasePortText = parseOnedConf(conf).value("DB", "PORT")
 	if match := locationValue.FindStringSubmatch(conf); match != nil {
 		f.location = path.Clean(cmp.Or(match[1], match[2]))

@@ -118,6 +118,10 @@ func refuseFront(f Front) []string {
 	if !f.HasOned {
 		p.refuse("%s has no OpenNebula front-end: /etc/one/oned.conf is missing or empty", f.Host)
 	}
+	if address, _ := netip.ParseAddr(f.listenAddress); address.IsLoopback() {
+		p.refuse("oned on %s listens only on %s, and the adoption compares its objects at the new address. "+
+			"Set LISTEN_ADDRESS = \"0.0.0.0\" in %s until the adoption is finished", f.Host, address, onedConfPath)
+	}
 	if f.ServerID >= 0 && !f.surveyed {
 		p.refuse("%s is server %d of an OpenNebula HA zone, whose other servers were not inspected", f.Host, f.ServerID)
 	}

@@ -81,6 +81,9 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	if err := d.start(ctx); err != nil {
 		return fmt.Errorf("%w: the container is in %s, but does not start: %w. `%s` shows why", console.ErrFailed, d.dir, err, d.lxcLine("lxc-start --foreground"))
 	}
+	if err := d.awaitOned(ctx, snapshot.State.Spec.Service(o.Service)); err != nil {
+		return fmt.Errorf("%w: the container runs in %s, but OpenNebula does not respond: %w. `%s` opens a shell in it", console.ErrFailed, d.dir, err, d.lxcLine("lxc-attach"))
+	}
 	c.Printf("Done: %s is a plain LXC container on %s, and keepone can't start its volume again. Nothing restarts it or the VMs if a machine fails.\n\n"+
 		"`%s` opens a shell in it. To remove the rest of keepone, see /usr/share/doc/keepone/uninstall.md.\n",
 		o.Service, snapshot.Facts.Self, d.lxcLine("lxc-attach"))
@@ -113,6 +116,7 @@ func lock(path string) (unlock func(), err error) {
 
 // move does everything but the start of the container.
 func (d *departure) move(ctx context.Context, before api.Snapshot) error {
+	d.nameOpenRepairs(before)
 	if err := d.c.Confirm(ctx, fmt.Sprintf("%s stops, and is copied to %s on %s. It is unavailable during the copy, and VMs keep running. Afterwards it runs "+
 		"there without keepone: neither it nor the VMs are restarted after a failure.", d.Service, d.dir, before.Facts.Self)); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,6 +33,7 @@ type Containers struct {
 	mu        sync.Mutex
 	suspended []core.ServiceName
 	logins    map[core.ServiceName]*xmlrpc.Login
+	oned      map[core.ServiceName]netip.AddrPort // see NoteOned
 }
 
 // Dir returns the directory of a service's container, which contains its config and its root file system.

@@ -18,11 +18,17 @@ import (
 // service's network. It would then connect through its default gateway, and a lost router would look like a dead
 // service. The container's address must also respond on its bridge, or no user could reach it.
 func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error) {
+	return c.dialAndCheck(ctx, service, network, address, dialInside)
+}
+
+type dialFunc func(ctx context.Context, r release.Record, network, address string) (net.Conn, error)
+
+func (c *Containers) dialAndCheck(ctx context.Context, service core.ServiceName, network, address string, dial dialFunc) (net.Conn, error) {
 	r, err := release.Load(c.RunDir, service)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := dialInside(ctx, r, network, address)
+	conn, err := dial(ctx, r, network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -31,16 +37,6 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 		return nil, err
 	}
 	return conn, nil
-}
-
-// DialInside is Dial without the check of the bridge, for callers that use the service and don't monitor it. That check takes
-// about 20 ms, because the kernel waits for all processors when it closes a packet socket.
-func (c *Containers) DialInside(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error) {
-	r, err := release.Load(c.RunDir, service)
-	if err != nil {
-		return nil, err
-	}
-	return dialInside(ctx, r, network, address)
 }
 
 func dialInside(ctx context.Context, r release.Record, network, address string) (net.Conn, error) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
@@ -26,6 +27,8 @@ type Prober struct {
 	exec   func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error)
 	// dial connects to a service. If it is nil, this node's network is used.
 	dial func(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error)
+	// dialOned replaces dial for a probe of oned. It may be nil.
+	dialOned func(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error)
 	// login returns the login to the OpenNebula in a service. If it is nil, only that of the cluster document is used.
 	login func(core.ServiceName) *xmlrpc.Login
 	log   *slog.Logger
@@ -43,7 +46,7 @@ type Prober struct {
 // NewProber returns the Prober of the services in containers. unseal decrypts the passwords of probes.
 func NewProber(containers *container.Containers, unseal func(string) (string, error), log *slog.Logger) *Prober {
 	return &Prober{
-		unseal: unseal, dial: containers.Dial, login: containers.Login, log: log, work: containers.Work,
+		unseal: unseal, dial: containers.Dial, dialOned: containers.ProbeOned, login: containers.Login, log: log, work: containers.Work,
 		exec: func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error) {
 			return containers.In(containers.Dir(service))(ctx, argv)
 		},
@@ -67,6 +70,15 @@ func (p *Prober) ProbeClone(ctx context.Context, service core.ServiceSpec, exec 
 			defer func() { _ = namespace.Close() }()
 			return netif.DialInside(ctx, namespace, network, address)
 		},
+	}
+	clone.dialOned = func(ctx context.Context, name core.ServiceName, network, address string) (net.Conn, error) {
+		conf, _, _ := oned.ReadSettings(ctx, oned.RunInFrontEnd(exec)) // without them the probe's own port is used
+		usual, err := netip.ParseAddrPort(address)
+		if err != nil {
+			return nil, err
+		}
+		onLoopback := netip.AddrPortFrom(usual.Addr(), conf.Listens.Port())
+		return clone.dial(ctx, name, network, container.OnedAddresses(usual, onLoopback, nil)[0].String())
 	}
 	service = service.WithProbes(false)
 	service.Network.Addresses = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/8")}
@@ -131,9 +143,13 @@ func (p *Prober) probe(svc core.ServiceSpec, spec core.ProbeSpec) (Probe, error)
 	if p.login != nil {
 		parts.Login = p.login(svc.Name)
 	}
-	if p.dial != nil {
+	dial := p.dial
+	if p.dialOned != nil && (spec.Kind == KindOpenNebula || spec.Kind == KindRaftStatus || spec.AwaitsOpenNebula()) {
+		dial = p.dialOned
+	}
+	if dial != nil {
 		parts.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			return p.dial(ctx, svc.Name, network, address)
+			return dial(ctx, svc.Name, network, address)
 		}
 	}
 	made, err := ForSpec(spec, parts)

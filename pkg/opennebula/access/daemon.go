@@ -30,6 +30,9 @@ type Daemon struct {
 	ListDomains func(context.Context) (libvirt.Domains, error)
 	ListCrashes func(context.Context) ([]libvirt.Crash, error)
 
+	Operations Operations
+	OnedStarts OnedStarts
+
 	logins loginBatcher
 }
 

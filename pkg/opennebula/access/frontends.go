@@ -64,12 +64,11 @@ func Unanswered(service core.ServiceName, err error) error {
 }
 
 // SettleTime returns how long OpenNebula may need to correct its state. Its default interval is a minute.
-func SettleTime(ctx context.Context, client *oned.Client) (time.Duration, error) {
-	interval, err := client.MonitoringInterval(ctx)
-	if interval > 0 {
-		return 4 * interval, err
+func SettleTime(config oned.Configuration) time.Duration {
+	if config.MonitoringInterval > 0 {
+		return 4 * config.MonitoringInterval
 	}
-	return reconcile.Settle, err
+	return reconcile.Settle
 }
 
 // RestFactor is the pause after a reading of all VMs, as a multiple of its duration. With thousands of VMs, or while oned is

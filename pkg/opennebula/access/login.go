@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/driver/ssh"
+	"github.com/keepone-ha/keepone/pkg/opennebula/logins"
 )
 
 // ReachLibvirt returns an error if the front-end can't log in to a host and list its VMs.
@@ -56,8 +57,26 @@ func loginResult(code int, out string, err error) ([]byte, error) {
 		return nil, libvirt.ErrNone
 	case code == KilledExit:
 		return nil, LoginNotTried{errors.New("ssh was killed in the front-end")}
+	case code == ssh.ExitLost && ssh.IsRefusal(ssh.Explain(out)):
+		return []byte(out), fmt.Errorf("log in from the front-end as oneadmin: %w", ssh.Explain(out))
 	case code != 0:
 		return []byte(out), fmt.Errorf("log in from the front-end as oneadmin: exit code %d: %s", code, core.Truncate(out, MaxHostName))
 	}
 	return []byte(out), nil
+}
+
+// CheckLogins returns the broken logins to and from a host.
+func (d *Daemon) CheckLogins(ctx context.Context, service core.ServiceName, host string, peers []string) []logins.Fault {
+	return logins.Check(ctx, func(ctx context.Context, on, script string) ([]string, error) {
+		return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+			code, out, err := d.FrontEnds.Run(ctx, service, oned.User{}, ssh.AsOneadmin(on, script, ssh.ForwardAgent...), nil)
+			switch {
+			case err != nil, code == KilledExit:
+				return nil, errors.Join(logins.ErrNotTried, err)
+			case code != 0:
+				return nil, ssh.Explain(out)
+			}
+			return []byte(out), nil
+		})}.Script(ctx, script)
+	}, host, peers)
 }

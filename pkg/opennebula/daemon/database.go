@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/admin/plugin"
@@ -31,6 +32,8 @@ type databaseWatcher struct {
 	// container returns what runs commands in the container of a run, or nil if that container is not running.
 	container func(core.ServiceName, core.Grant) oned.RunInFrontEnd
 	commit    func(context.Context, core.Command) error
+	// noteOned gets the address at which oned listens, which is in the same file.
+	noteOned func(core.ServiceName, netip.AddrPort)
 
 	readings map[core.ServiceName]databaseReading
 }
@@ -49,7 +52,7 @@ type databaseReading struct {
 
 func watchDatabases(d *plugin.Daemon) {
 	w := &databaseWatcher{
-		self: d.File.Name, log: d.Log,
+		self: d.File.Name, log: d.Log, noteOned: d.Containers.NoteOned,
 		state: func() core.State { return d.Requests.Cluster.State() },
 		container: func(service core.ServiceName, g core.Grant) oned.RunInFrontEnd {
 			record, err := release.Load(d.File.RunDir, service)
@@ -111,7 +114,7 @@ func (w *databaseWatcher) read(ctx context.Context, spec core.ServiceSpec, g cor
 	ctx, cancel := clock.WithTimeout(ctx, databaseTimeout)
 	defer cancel()
 	reading := last
-	database, hasOned, err := oned.ReadDatabase(ctx, run)
+	settings, hasOned, err := oned.ReadSettings(ctx, run)
 	if err != nil {
 		reading.failures++
 		if reading.failures == quickRetries {
@@ -122,6 +125,8 @@ func (w *databaseWatcher) read(ctx context.Context, spec core.ServiceSpec, g cor
 		}
 		return reading
 	}
+	w.noteOned(spec.Name, settings.Listens)
+	database := settings.Database
 	if !last.isKnown || database != last.database { // a name server that fails later must not change the result
 		reading.isOutside = database.IsOutside(ctx, run, spec.Network.Addresses)
 	}

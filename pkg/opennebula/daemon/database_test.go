@@ -32,6 +32,7 @@ func newWatchedFrontEnd() *watchedFrontEnd {
 	f.watcher = databaseWatcher{
 		self: "n1", log: slog.New(slog.DiscardHandler),
 		state:     func() core.State { return f.state },
+		noteOned:  func(core.ServiceName, netip.AddrPort) {},
 		container: func(core.ServiceName, core.Grant) oned.RunInFrontEnd { return f.run },
 		commit: func(_ context.Context, c core.Command) (err error) {
 			f.state, err = core.Apply(f.state, core.Entry{Command: c})

@@ -47,6 +47,7 @@ func accessOf(d *plugin.Daemon) *access.Daemon {
 		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return libvirt.List(ctx, libvirt.Here) },
 		ListCrashes: func(context.Context) ([]libvirt.Crash, error) { return crashLog.Crashes(time.Now()) },
 	}
+	a.Operations = access.RealOperations{Daemon: a}
 	a.Cloud = func(service core.ServiceName) (restart.Cloud, error) { return a.Client(service) }
 	return a
 }
@@ -109,7 +110,7 @@ func newClient(d *plugin.Daemon, service core.ServiceSpec, login core.ProbeSpec)
 		MonitorPort: setup.MonitorPort, Login: d.Containers.Login(service.Name),
 		Host: service.Network.Addresses[0].Addr(), Port: login.Port, Path: login.Path, User: login.User, Password: password,
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			return d.Containers.DialInside(ctx, service.Name, network, address)
+			return d.Containers.DialOned(ctx, service.Name, network, address)
 		},
 	}), nil
 }

@@ -53,7 +53,9 @@ func (s *Server) listen(ctx context.Context, client *oned.Client, service core.S
 	if f.View, err = s.LeaderView(ctx); err != nil {
 		return f, err
 	}
-	if f.Settle, err = access.SettleTime(ctx, client); err != nil {
+	config, err := client.Configuration(ctx)
+	f.Settle = access.SettleTime(config)
+	if err != nil {
 		return f, err
 	}
 	if f.Hosts, err = client.Hosts(ctx); err != nil {

@@ -63,7 +63,7 @@ func TestAdviceFitsWhatHasHappened(t *testing.T) {
 		"a failure after other orders":  {aliveHost, "BOOT_FAILURE", together(ordered("onevm recover --recreate 12"), ordered("onevm recover --failure 12")), ""},
 		"a second step without a first": {aliveHost, "BOOT_UNDEPLOY_FAILURE", together(), ""},
 		"a TPM on a host that is off":   {aliveHost, moveFailed, together(onCeph, tpm, cameFrom(oned.Placement{HostID: lostHost})), "only on n1, which is off"},
-		"a TPM on a host that runs":     {aliveHost, moveFailed, together(onCeph, tpm, cameFrom(oned.Placement{HostID: outside})), "still on kvm1, which runs again"},
+		"a TPM on a host that runs":     {aliveHost, moveFailed, together(onCeph, tpm, cameFrom(oned.Placement{HostID: outside}), downAt("kvm1", time.Minute)), "still on kvm1, which runs again"},
 		"a TPM on a host in doubt":      {aliveHost, moveFailed, together(onCeph, tpm, cameFrom(oned.Placement{HostID: unknown})), ""},
 		"it was off when it was moved":  {aliveHost, "POWEROFF", offSince(lostHost, 25*time.Minute), "it was off when it was moved from n1"},
 		"it had stopped long before":    {aliveHost, "POWEROFF", offSince(lostHost, 2*time.Hour), ""},
@@ -71,7 +71,7 @@ func TestAdviceFitsWhatHasHappened(t *testing.T) {
 		"it has run since the move": {
 			aliveHost, "POWEROFF", cameFrom(oned.Placement{HostID: lostHost, Action: oned.ActionMonitor, RunEnd: at(-25 * time.Minute)}), "",
 		},
-		"its host was proven just now":     {lostHost, "BACKUP", downAt("n1", time.Minute), "may still notice"},
+		"its host was proven just now":     {lostHost, "BACKUP", together(downAt("n1", time.Minute), edit(func(d *oned.Details) { d.Placements[0].Run = wall })), "may still notice"},
 		"it has no driver to wait for":     {lostHost, "BOOT_FAILURE", downAt("n1", time.Minute), "this is the first step"},
 		"it was loading its memory":        {lostHost, "BOOT_SUSPENDED", together(), "this is the first step"},
 		"it has never run":                 {lostHost, "PROLOG", together(), "it has never run there"},

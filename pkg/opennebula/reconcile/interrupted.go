@@ -13,42 +13,17 @@ import (
 
 // onLiveHost returns the findings for an active VM whose operation, if it has one, has not failed.
 func (c vmCase) onLiveHost() []Finding {
-	switch c.state.Phase {
-	case vmstate.Running:
+	switch {
+	case c.state.Phase == vmstate.Running:
 		return nil
-	case vmstate.Unknown:
+	case c.state.Phase == vmstate.Unknown:
 		return c.lostTrack()
-	case vmstate.ShuttingDown:
+	case c.isSuspect():
+		return interrupted(c.finishOperation())
+	case c.state.Phase == vmstate.ShuttingDown:
 		return c.unfinishedShutdown()
 	}
-	began := vmstate.Began(c.details)
-	if began.IsZero() {
-		return c.operationOfEarlierBoot()
-	}
-	if retried := c.ordered(OrderRetry); retried.After(began) {
-		began = retried
-	}
-	f := c.host.f
-	hasLostDriver := vmstate.IsBefore(began, f.Started) // drivers stop with the front-end
-	takesTooLong := c.state.Phase == vmstate.Booting && f.Wall.Sub(began) >= vmstate.LongestBoot
-	switch {
-	case !hasLostDriver && !takesTooLong:
-		return c.mayBeInterrupted(began)
-	case !f.settled(f.Started):
-		return c.wait("it was interrupted by the restart of the front-end. OpenNebula may still correct its state")
-	}
-	return c.interrupted()
-}
-
-// mayBeInterrupted returns the findings for a lasting operation that either run of the front-end may have begun. Its driver may
-// still work, so keepone repeats nothing (I3).
-func (c vmCase) mayBeInterrupted(began time.Time) []Finding {
-	f := c.host.f
-	if !vmstate.MayBeBefore(began, f.Started) || !f.settled(f.Started) {
-		return nil
-	}
-	return c.operator("its operation began in the second in which the front-end restarted, so it may have been interrupted. "+
-		"If its log shows no progress, finish it with `onevm recover`", OrderShow)
+	return nil
 }
 
 // ranBeforeReboot reports whether the VM's host has booted since OpenNebula recorded the VM's start.
@@ -75,52 +50,6 @@ func (c vmCase) unfinishedShutdown() []Finding {
 	return ifAbsent(c.order(orders[c.state.HostUp], "it was being shut down, and its host does not run it any more"))
 }
 
-// operationOfEarlierBoot returns the findings for an operation on a running VM whose beginning OpenNebula does not record.
-func (c vmCase) operationOfEarlierBoot() []Finding {
-	if c.state.Phase != vmstate.Busy || !c.ranBeforeReboot() {
-		return nil
-	}
-	return ifAbsent(c.operator("its host has rebooted and does not run it, so the operation can't finish. "+
-		"If it stays in this state for long, finish the operation, and then start it with `onevm resume`", orders[c.state.HostUp]))
-}
-
-// interrupted returns the findings for an operation that has lost its driver.
-//
-// It repeats only what is safe to repeat. A retry can't start a VM twice, because the hypervisor refuses a second one
-// with the same name, and the earlier hosts are checked. The disks of a new VM are created from its images again. Moved
-// files could be deleted, and saved memory does not fit disks that have changed since: these are left to an operator.
-func (c vmCase) interrupted() []Finding {
-	here := c.host.Name
-	switch c.state.Phase {
-	case vmstate.Preparing, vmstate.Booting:
-		return c.repeatStart()
-	case vmstate.Migrating:
-		if c.state.Name == "SAVE_MIGRATE" {
-			return c.operator("its migration to "+here+" was interrupted. Check with `virsh list` on its earlier host. "+
-				"If it still runs there, use --failure, otherwise --success", OrderFailure)
-		}
-		return c.operator("its migration was interrupted. Check with `virsh list` on both hosts where it runs. "+
-			"If it runs on "+here+", use --success, otherwise --failure", OrderSuccess)
-	case vmstate.MovingFiles, vmstate.MovingFilesWhileOff:
-		return c.operator("the move of its files to "+here+" was interrupted. Wait until nothing is copied any more. "+c.howToFinishMove(), OrderShow)
-	case vmstate.Restoring:
-		return c.operator("it was being started from its saved memory. If it has certainly not run since, use `onevm recover --retry`. "+
-			"If it may have run, that would damage its disks: use --success, and `onevm resume` when OpenNebula shows POWEROFF", OrderShow)
-	}
-	return c.operator("the operation was interrupted. `onevm show` shows its progress", OrderRetry)
-}
-
-func (c vmCase) repeatStart() []Finding {
-	next := orders[c.state.HostUp]
-	if next == OrderFailure {
-		return c.order(next, "its start was interrupted by the restart of the front-end. This is the first step")
-	}
-	if vmstate.IsBefore(vmstate.Began(c.details), c.host.f.Started) {
-		return c.orderUnlessElsewhere(next, "its deployment was interrupted by the restart of the front-end")
-	}
-	return c.orderUnlessElsewhere(next, "it has been starting for longer than a hypervisor needs")
-}
-
 // howToFinishMove explains the choice for a move of files. OpenNebula's transfer drivers copy the VM's directory, delete
 // it at its origin, and only then report success. A retry begins by deleting the copy.
 func (c vmCase) howToFinishMove() string {
@@ -145,12 +74,26 @@ func (c vmCase) failed() []Finding {
 		return c.order(OrderRetry, "its start was interrupted by the restart of the front-end. This is the second step")
 	case began.IsZero():
 		return nil
+	case c.wasContinuedAfter(began):
+		return interrupted(c.operator("keepone has continued its interrupted operation, and that has failed. `onevm show` shows the reason", c.orderToRepeat()))
 	case retried.After(began):
-		return c.operator("keepone has repeated the operation, and it failed. `onevm show` shows the reason", OrderRetry)
+		return interrupted(c.operator("keepone has repeated the operation, and it failed. `onevm show` shows the reason", OrderRetry))
 	case c.host.wasLostDuring(began) && !c.details.Needs.NoRestart:
 		return c.operator("the operation failed when its host was lost, and the host is back. `onevm show` shows the error", c.orderToRepeat())
 	}
 	return nil
+}
+
+// wasContinuedAfter reports whether an operation that began at that time is the next step after an order of keepone.
+func (c vmCase) wasContinuedAfter(began time.Time) bool {
+	const nextStep = 10 * time.Minute // covers the copy of a VM's disks
+	for _, o := range []Order{OrderRetry, OrderSuccess, OrderFailure} {
+		at := c.ordered(o)
+		if !vmstate.IsBefore(began, at) && began.Sub(at) < nextStep && !c.ordered(OrderRetry).After(began) {
+			return true
+		}
+	}
+	return false
 }
 
 // orderToRepeat returns a retry where that can't destroy anything.

@@ -66,7 +66,7 @@ func TestVMThatIsDownOnAHostThatRuns(t *testing.T) {
 		"its driver may still report":       {lcmShutdown, together(withoutReboot, justStarted), ""},
 		"being terminated, and it runs":     {lcmShutdown, runsWith(), ""},
 		"being terminated, a silent target": {lcmShutdown, together(afterFailedMigrationTo(outside), silent(1)), success},
-		"backed up":                         {lcmBackup, together(), "operator  onevm recover --failure 12"},
+		"backed up":                         {lcmBackup, together(), "command failure onevm recover --failure 12"},
 		"backed up since the boot":          {lcmBackup, beganAt(time.Minute), ""},
 		"start failed with the host":        {lcmBootFailure, together(), "operator  onevm recover --retry 12: the operation failed when its host was lost"},
 		"cleanup failed with the host":      {lcmEpilogFailure, together(), "operator  onevm recover --retry 12"},

@@ -65,7 +65,7 @@ func (c vmCase) onLostHost() []Finding {
 		return c.toMove()
 	case c.state.Phase == vmstate.Unknown:
 		return c.orderUnlessElsewhere(orders[c.state.HostOff], "its host is off, so it can start on another one")
-	case c.state.HasDriver() && (!f.settled(f.Started) || !f.settled(c.host.downSince)):
+	case c.state.HasDriver() && !c.isSuspect() && (!f.settled(f.Started) || !f.settled(c.host.downSince)):
 		return c.wait("its host is off. OpenNebula may still notice that the operation has failed")
 	}
 	return c.endOnLostHost()

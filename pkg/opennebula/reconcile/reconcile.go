@@ -10,6 +10,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -49,6 +50,11 @@ type Facts struct {
 	// BeforeVersion7 and Offers refine which VMs can start on another host. Without them the VM's own template decides.
 	BeforeVersion7 bool
 	Offers         map[int]oned.Offer // by host
+
+	Inherited Inherited
+	Evidence  Evidence // about the VMs that Suspects returns
+	Jobs      []oned.BackupJob
+	Flows     []oned.Flow
 }
 
 // Finding is a finding with the order that carries out its command.
@@ -61,6 +67,17 @@ type Finding struct {
 
 	// ifAbsent means that the finding holds only if the VM's host reports that it does not run the VM.
 	ifAbsent bool
+	// IsInterrupted means that the finding is about an operation that OpenNebula will never finish by itself.
+	IsInterrupted bool
+	// isVerified means that the order follows from what the hosts have just shown of the VM.
+	isVerified bool
+	// leavesHost means that the order returns a VM from the target of a migration to its source.
+	leavesHost bool
+	// SecurityGroups have to be applied after the order, because that is the last step of the interrupted driver.
+	SecurityGroups []int
+	// ObjectID is the ID of the backup job or the service, and objectTime the time of its newest change.
+	ObjectID   int
+	objectTime time.Time
 }
 
 // Order is what Command does.
@@ -68,14 +85,16 @@ type Order string
 
 // The orders.
 const (
-	OrderFence    Order = "fence"    // keepone fences the host
-	OrderEnable   Order = "enable"   // OpenNebula monitors the host again
-	OrderResched  Order = "resched"  // OpenNebula moves the VM to another host
-	OrderResume   Order = "resume"   // OpenNebula starts the VM on its host
-	OrderRetry    Order = "retry"    // OpenNebula repeats the operation
-	OrderSuccess  Order = "success"  // OpenNebula continues as if the operation had succeeded
-	OrderFailure  Order = "failure"  // OpenNebula continues as if it had failed
-	OrderRecreate Order = "recreate" // OpenNebula deletes the VM's disks and deploys it from the beginning
+	OrderFence       Order = "fence"        // keepone fences the host
+	OrderEnable      Order = "enable"       // OpenNebula monitors the host again
+	OrderResched     Order = "resched"      // OpenNebula moves the VM to another host
+	OrderResume      Order = "resume"       // OpenNebula starts the VM on its host
+	OrderRetry       Order = "retry"        // OpenNebula repeats the operation
+	OrderSuccess     Order = "success"      // OpenNebula continues as if the operation had succeeded
+	OrderFailure     Order = "failure"      // OpenNebula continues as if it had failed
+	OrderRecreate    Order = "recreate"     // OpenNebula deletes the VM's disks and deploys it from the beginning
+	OrderRetryJob    Order = "retry job"    // OpenNebula repeats the failed backups of a job
+	OrderRecoverFlow Order = "recover flow" // OneFlow continues its work on a service
 	// OrderShow changes nothing. It stands for a choice that only an operator can make.
 	OrderShow Order = "show"
 )
@@ -116,7 +135,7 @@ func Find(f Facts) []Finding {
 			}
 		}
 	}
-	return all
+	return slices.Concat(all, f.jobFindings(), f.flowFindings())
 }
 
 // sameState reports whether the details, which are read later, still describe the VM.
@@ -132,6 +151,8 @@ func NeedDetails(f Facts) []int {
 		host := f.host(h)
 		for _, vm := range host.vms {
 			switch phase := vmstate.OfListed(vm).Phase; {
+			case isColdMigration(vmstate.OfListed(vm)): // its source may be up
+				active = append(active, vm.ID)
 			case host.power == hoststate.Unknown, phase == vmstate.Running, phase == vmstate.Resting:
 			case phase != vmstate.PoweredOff:
 				active = append(active, vm.ID)
@@ -148,12 +169,12 @@ func NeedDetails(f Facts) []int {
 // is limited.
 func Events(orders []Finding, service core.ServiceName, holder core.NodeName, by string) []core.AddEvent {
 	type kind struct {
-		order       Order
-		host, state string
+		order               Order
+		host, state, object string
 	}
 	groups, kinds := map[kind][]Finding{}, []kind{}
 	for _, f := range orders {
-		k := kind{f.Order, f.Host, f.State}
+		k := kind{f.Order, f.Host, f.State, f.Object}
 		if len(groups[k]) == 0 {
 			kinds = append(kinds, k)
 		}
@@ -175,7 +196,7 @@ func describeOrders(group []Finding) (string, *core.EventFacts) {
 	facts := history.RepairOrdered.Facts()
 	if first.VM == opennebula.NoVM {
 		facts.Command = first.Command
-		return fmt.Sprintf("%s: host %s was %s", first.Command, first.Host, first.State), facts
+		return fmt.Sprintf("%s: %s was %s", first.Command, cmp.Or(first.Object, "host "+first.Host), first.State), facts
 	}
 	facts.Command = strings.TrimSuffix(first.Command, " "+strconv.Itoa(first.VM))
 	var ids, names []string

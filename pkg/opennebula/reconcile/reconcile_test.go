@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
@@ -60,7 +61,17 @@ func afterFailover() Facts {
 			{ID: unknown, Name: "strange", State: oned.HostMonitored},
 		},
 		Details: map[int]oned.Details{}, Shared: map[int]bool{sharedDS: true},
+		Evidence: Evidence{idleLook(), idleLook()},
 	}
+}
+
+// idleLook returns a look at hosts that have nothing of any VM.
+func idleLook() Look {
+	look := Look{Hosts: map[int]libvirt.Remains{}, Failures: map[int]string{}}
+	for _, host := range []int{aliveHost, outside} {
+		look.Hosts[host] = libvirt.Remains{VMs: map[int]libvirt.VMRemains{}, OtherWork: -1}
+	}
+	return look
 }
 
 // add puts a VM on a host, where all that it did began an hour ago.
@@ -128,7 +139,8 @@ func TestEachState(t *testing.T) {
 			"HOTPLUG_PROLOG_POWEROFF HOTPLUG_EPILOG_POWEROFF DISK_RESIZE DISK_RESIZE_POWEROFF DISK_RESIZE_UNDEPLOYED " +
 			"DISK_SNAPSHOT_POWEROFF DISK_SNAPSHOT_REVERT_POWEROFF DISK_SNAPSHOT_DELETE_POWEROFF DISK_SNAPSHOT_SUSPENDED " +
 			"DISK_SNAPSHOT_DELETE_SUSPENDED DISK_SNAPSHOT_DELETE", failure, nothing},
-		{"EPILOG EPILOG_STOP EPILOG_UNDEPLOY", byHandRetry, byHandRetry},
+		{"EPILOG", byHandRetry, retry},
+		{"EPILOG_STOP EPILOG_UNDEPLOY", byHandRetry, byHand},
 		{"EPILOG_FAILURE EPILOG_STOP_FAILURE EPILOG_UNDEPLOY_FAILURE LCM_INIT RESTORE", byHandRetry, nothing},
 		// On a host that runs, Compare keeps these findings only if the host does not run the VM.
 		{"SHUTDOWN_POWEROFF", success, success},
@@ -238,7 +250,10 @@ func TestLostHost(t *testing.T) {
 		{"OpenNebula has not noticed", 3, 3, func(f *Facts, _ *oned.Details) { f.Hosts[0].State = oned.HostMonitored }, "wait"},
 		{"OpenNebula monitors it again", 3, 3, func(f *Facts, _ *oned.Details) { f.Hosts[0].State = oned.HostInit }, "wait"},
 		{"the host is not monitored", 3, 3, func(f *Facts, _ *oned.Details) { f.Hosts[0].State = oned.HostOffline }, "operator onehost enable 1"},
-		{"the driver may still fail", 3, 2, func(f *Facts, _ *oned.Details) { f.Started = at(-time.Minute) }, "wait"},
+		{"the driver may still fail", 3, 2, func(f *Facts, d *oned.Details) {
+			f.Started, d.Placements[0].Run = at(-time.Minute), at(-30*time.Second)
+		}, "wait"},
+		{"its driver was lost with the front-end", 3, 2, func(f *Facts, _ *oned.Details) { f.Started = at(-time.Minute) }, "command onevm recover --success 12"},
 		{"moved here from a host that may run it", 3, 2, func(f *Facts, d *oned.Details) {
 			before := oned.Placement{HostID: aliveHost, Host: "n2", Action: oned.ActionMigrate, Run: at(-2 * time.Hour)}
 			d.Placements = []oned.Placement{before, d.Placements[0]}
@@ -290,14 +305,17 @@ func TestInterrupted(t *testing.T) {
 		change func(f *Facts, d *oned.Details)
 		want   string
 	}{
-		{"monitoring has not settled", 2, func(f *Facts, _ *oned.Details) { f.Started = at(-3 * time.Minute) }, "wait"},
+		{"monitoring has not settled", 2, func(f *Facts, _ *oned.Details) { f.Started = at(-10 * time.Second) }, retry},
+		{"the host was queried only once", 2, func(f *Facts, _ *oned.Details) { f.Evidence = f.Evidence[:1] }, "wait"},
 		{"a deployment since the start", 2, func(_ *Facts, d *oned.Details) { d.Placements[0].Run = at(-4 * time.Minute) }, ""},
 		{"one that takes too long", 2, func(_ *Facts, d *oned.Details) { d.Placements[0].Run = at(-20 * time.Minute) }, retry},
 		{"disks that are copied since the start", 1, func(_ *Facts, d *oned.Details) { d.Placements[0].Prolog = at(-20 * time.Minute) }, ""},
 		{"disks that are copied since the second of the start", 1, func(f *Facts, d *oned.Details) {
 			d.Placements[0].Prolog = f.Started.Truncate(time.Second)
 			f.Started = d.Placements[0].Prolog.Add(600 * time.Millisecond)
-		}, "operator onevm show 12"},
+			f.set(d)
+			f.Inherited = f.Inherit(nil)
+		}, retry},
 		{"disks that are copied again", 1, retried(-20 * time.Minute), ""},
 		{"copied again, and interrupted again", 1, retried(-40 * time.Minute), retry},
 		{"moved from a host that is off", 2, from(lostHost, oned.ActionMigrate), retry},
@@ -356,10 +374,11 @@ func TestFailed(t *testing.T) {
 		}, "operator onevm recover --retry 12"},
 		{"off, moved from a host that runs again, with a TPM", moved, func(f *Facts, d *oned.Details) {
 			movedFrom(outside, "ceph")(f, d)
+			f.State.Machines = map[core.NodeName]core.Machine{"kvm1": {Booted: now}}
 			d.HostFiles = true
 		}, "operator onevm recover --retry 12"},
 		{"off, moved from a host that is off, with its disks", moved, movedFrom(lostHost, "ssh"), ""},
-		{"off, moved from a host that runs", moved, movedFrom(outside, "ceph"), ""},
+		{"off, moved from a host that runs, and lacks its files", moved, movedFrom(outside, "ceph"), "operator onevm show 12"},
 	} {
 		f := afterFailover()
 		d := f.add(aliveHost, oned.StateActive, test.lcm)

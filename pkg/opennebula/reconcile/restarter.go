@@ -18,6 +18,9 @@ func (f Facts) LeaveToRestart(service core.ServiceName, found []Finding) []Findi
 	}
 	if !f.State.Maintenance.On {
 		found = leaveCrashed(opennebula.CrashedOf(&f.State, service), found)
+		found = slices.DeleteFunc(found, func(one Finding) bool { // the restart has disabled the host, and decides about its fence
+			return one.VM == opennebula.NoVM && f.Offers[one.HostID].Lost && !f.IsOff(one.HostID)
+		})
 	}
 	for _, m := range f.State.Spec.Machines() {
 		row, _ := opennebula.Losses.Get(&f.State, opennebula.LossKey(service, m.Name))
@@ -78,9 +81,12 @@ func (f Facts) leaveToLoss(machine core.NodeName, loss opennebula.Loss, found []
 	for i, one := range found {
 		isOfHost := isProven && one.VM == opennebula.NoVM && one.Node == machine
 		switch {
+		case one.leavesHost: // the restart can't move a VM in these states
 		case one.Order == "" && !one.ifAbsent:
+			found[i].InStatus = one.InStatus || slices.Contains(tracked, one.VM)
 		case isOfHost, slices.Contains(tracked, one.VM):
 			found[i] = one.blocked(opennebula.NeedsWait, "its host was lost, and keepone starts it again. `keepone status` shows what it waits for", "")
+			found[i].InStatus = true
 		case isProven && slices.Contains(loss.Left, one.VM):
 			found[i] = one.blocked(opennebula.NeedsOperator, one.Reason, one.Command)
 		}
@@ -105,6 +111,7 @@ func withWait(found []Finding, wait Finding) []Finding {
 	switch {
 	case at < 0:
 		return append(found, wait)
+	case found[at].leavesHost:
 	case found[at].Needs == opennebula.NeedsOperator && wait.Needs == opennebula.NeedsOperator:
 		found[at].InStatus = true
 	default:

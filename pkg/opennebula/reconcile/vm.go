@@ -23,6 +23,17 @@ func (h host) findingsOf(vm oned.VM, d oned.Details) []Finding {
 	switch {
 	case c.state.Phase == vmstate.Resting, c.staysOff():
 		return nil
+	case c.hasLostItsTarget():
+		return interrupted(c.returnToSource())
+	}
+	return c.byItsHost()
+}
+
+// byItsHost returns the findings that follow from the VM's state, and from the power of the host on which OpenNebula lists it.
+func (c vmCase) byItsHost() []Finding {
+	switch h := c.host; {
+	case h.power == hoststate.Off && c.isSuspect():
+		return interrupted(c.onLostHost())
 	case h.power == hoststate.Off:
 		return c.onLostHost()
 	case h.power != hoststate.Up: // I3: the host may run it

@@ -65,6 +65,8 @@ func (f Comparison) Compare(found []Finding) []Finding {
 	all := make([]Finding, 0, len(found)+len(misplaced))
 	for _, one := range found {
 		switch {
+		case one.Object != "" && one.Order != "" && (f.TurnedBack.Pending() || one.objectTime.Before(f.turned())):
+			one = one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows its state only from before %s, and that work may have finished since", f.turn()), one.Command)
 		case one.VM == opennebula.NoVM && (one.Order != OrderEnable || !f.TurnedBack.Pending()):
 		case one.VM == opennebula.NoVM: // the host hook would start its VMs elsewhere
 			one = one.blocked(opennebula.NeedsWait, "keepone first compares which VMs run where", "")
@@ -123,7 +125,7 @@ func (f Comparison) checked(one Finding) Finding {
 	case isSilent && one.Order.Starts():
 		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("since a migration it may run on %s, which keepone can't query: %s. "+
 			"Use the command only if it does not run there", target.Name, target.Failure), one.Command)
-	case runs && one.Order != OrderFailure:
+	case runs && one.Order != OrderFailure && !one.isVerified:
 		return one.blocked(opennebula.NeedsWait, "it runs there. OpenNebula corrects its state with the next report of the host", "")
 	case one.Order == OrderRetry && !f.settledFor(one.HostID):
 		// The hypervisor would refuse a second start, and OpenNebula would then remove the security groups of the VM.
@@ -134,6 +136,8 @@ func (f Comparison) checked(one Finding) Finding {
 		return one.blocked(opennebula.NeedsWait, fmt.Sprintf("since %s it may run on %s, which keepone can't query", f.turn(), f.Places[unknown].Name), "")
 	case one.makesDisks() && f.beganBefore(one):
 		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It may have run since, and this command deletes or recreates its disks", f.turn()), one.Command)
+	case f.outdated(one) && one.isVerified:
+		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. By that record, %s", f.turn(), one.Reason), one.Command)
 	case f.outdated(one):
 		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It runs on no host. If it was not shut down or deleted since, start it", f.turn()), one.Command)
 	}

@@ -1,18 +1,23 @@
 package repair
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 const (
@@ -28,6 +33,10 @@ const (
 	unconfirmedEvery = time.Minute
 	// repeatAfter is how long keepone does not repeat a command that had no effect.
 	repeatAfter = 10 * time.Minute
+	// nameAfter is how long an interrupted operation must need a command until the status names it, and nameWaitAfter how long
+	// it may wait for something.
+	nameAfter     = 5 * time.Second
+	nameWaitAfter = time.Minute
 )
 
 // repairs is this daemon's repair state for the front-ends that run here.
@@ -35,6 +44,8 @@ type repairs struct {
 	mu   sync.Mutex
 	left map[core.ServiceName]opennebula.RepairsLeft // to repair, for the status
 	held map[core.ServiceName]core.Epoch             // see heldAt
+
+	inherited map[core.ServiceName]inheritance
 }
 
 // RepairsLeft returns what needs repair in the front-ends that this node runs.
@@ -44,46 +55,87 @@ func (s *Server) RepairsLeft() map[core.ServiceName]opennebula.RepairsLeft {
 	return s.repairs.left
 }
 
-// KeepReconciled inspects the OpenNebula front-ends on this node after each failure. If reconcile = "auto", it repairs what
-// the failure has left. All of its inputs are in State and in OpenNebula, so the work continues after a restart or on
-// another holder.
+// watch is what the automatic repair remembers about one run of oned.
+type watch struct {
+	run     onedRun
+	next    time.Time // of the inspection; zero: there was none yet
+	yields  time.Time // until then an inspection waits for a restart of VMs; zero: it waits as long as that takes
+	silence time.Time // when a machine was last silent
+	failure lookFailure
+	// seen contains when each interrupted operation was first found, and sent when it has got a command, by keyOf.
+	seen, sent map[string]time.Time
+}
+
+func newWatch(run onedRun, now time.Time) *watch {
+	return &watch{run: run, yields: now.Add(reconcileEvery), sent: map[string]time.Time{}}
+}
+
+// keyOf identifies a finding across inspections.
+func keyOf(f reconcile.Finding) string { return fmt.Sprint(f.VM, " ", f.Object, " ", f.State) }
+
+// KeepReconciled inspects the OpenNebula front-ends on this node after each failure, and repairs what the failure has left. All
+// that makes a repair safe is in State, in OpenNebula and on the hosts, so the work continues after a restart or on another holder.
 func (s *Server) KeepReconciled(ctx context.Context) {
 	defer clock.Go(ctx, s.holdHosts)()
-	next := map[core.ServiceName]time.Time{}
-	failures := map[core.ServiceName]lookFailure{}
+	watches := map[core.ServiceName]*watch{}
 	for clock.Pause(ctx, reconcileEvery/4) == nil {
 		state := s.Cluster.State()
 		left := map[core.ServiceName]opennebula.RepairsLeft{}
 		for _, spec := range state.Spec.Services {
 			if s.RunningFrontEnds()[spec.Name] != s.Node {
-				delete(next, spec.Name)
-				delete(failures, spec.Name)
+				delete(watches, spec.Name)
 				continue
 			}
-			was, looked := s.RepairsLeft()[spec.Name], !next[spec.Name].IsZero()
-			left[spec.Name] = was
-			recent := s.Cluster.Now().Sub(lastFailure(state, spec.Name)) < reconcileFor || state.Services[spec.Name].IsTurnedBack()
-			isFinished := looked && !recent && was.Count == 0 && opennebula.UnconfirmedOf(&state, spec.Name).IsEmpty()
-			isDue := !isFinished && !clock.Now(ctx).Before(next[spec.Name])
-			if !isDue || opennebula.IsRestarting(&state, spec.Name, s.Cluster.Now()) {
-				continue
+			run, _ := s.onedRunOf(state, spec.Name, s.Cluster.Now(), clock.Now(ctx))
+			if w := watches[spec.Name]; w == nil || w.run != run {
+				watches[spec.Name] = newWatch(run, clock.Now(ctx))
 			}
-			began := clock.Now(ctx)
-			now, err := s.reconcileOnce(ctx, spec)
-			if err == nil {
-				left[spec.Name] = now
-			}
-			failures[spec.Name] = s.logLook(ctx, spec.Name, failures[spec.Name], err)
-			wait := max(reconcileEvery, access.RestFactor*clock.Since(ctx, began))
-			if !recent {
-				wait = max(wait, quietPause(&state, spec.Name))
-			}
-			next[spec.Name] = clock.Now(ctx).Add(wait)
+			left[spec.Name] = s.reconcileIfDue(ctx, state, spec, watches[spec.Name])
 		}
 		s.repairs.mu.Lock()
 		s.repairs.left = left
 		s.repairs.mu.Unlock()
 	}
+}
+
+// reconcileIfDue returns what is left to repair in a front-end, after an inspection if one is due.
+func (s *Server) reconcileIfDue(ctx context.Context, state core.State, spec core.ServiceSpec, w *watch) opennebula.RepairsLeft {
+	left, began := s.RepairsLeft()[spec.Name], clock.Now(ctx)
+	if hasSilentMachine(&state, s.OwnView(state)) {
+		w.silence = began
+	}
+	recent := s.Cluster.Now().Sub(lastFailure(state, spec.Name)) < reconcileFor || state.Services[spec.Name].IsTurnedBack() ||
+		began.Sub(w.silence) < reconcileFor || began.Sub(w.run.restarted) < reconcileFor
+	isFinished := !w.next.IsZero() && !recent && left.Count == 0 && opennebula.UnconfirmedOf(&state, spec.Name).IsEmpty()
+	isRestarting := opennebula.IsRestarting(&state, spec.Name, s.Cluster.Now())
+	if isFinished || began.Before(w.next) || (isRestarting && !w.isUrgent(began)) {
+		return left
+	}
+	now, err := s.reconcileOnce(ctx, spec, w)
+	if err == nil {
+		left = now
+	}
+	w.failure = s.logLook(ctx, spec.Name, w.failure, err)
+	wait := max(reconcileEvery, access.RestFactor*clock.Since(ctx, began))
+	switch {
+	case !w.yields.IsZero(): // an operation may be waiting, and most of the time has passed on the hosts
+		wait = reconcileEvery / 2
+	case !recent:
+		wait = max(wait, quietPause(&state, spec.Name))
+	}
+	w.next = clock.Now(ctx).Add(wait)
+	return left
+}
+
+// isUrgent reports whether an inspection has waited long enough for a restart of VMs.
+func (w *watch) isUrgent(now time.Time) bool { return !w.yields.IsZero() && !now.Before(w.yields) }
+
+// hasSilentMachine reports whether a machine has recently fallen silent, and is not proven off. Migrations to it fail meanwhile.
+func hasSilentMachine(state *core.State, view core.View) bool {
+	return slices.ContainsFunc(state.Spec.Machines(), func(spec core.NodeSpec) bool {
+		m, _ := hoststate.Of(state, view, spec.Name, state.Now)
+		return m.State == hoststate.Silent && m.Silent < reconcileFor
+	})
 }
 
 // quietPause returns the interval between two inspections long after a failure.
@@ -127,8 +179,8 @@ func lastFailure(state core.State, service core.ServiceName) core.Time {
 	return last
 }
 
-// reconcileOnce inspects OpenNebula once. With reconcile = "auto" it also runs the commands that are safe.
-func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (opennebula.RepairsLeft, error) {
+// reconcileOnce inspects OpenNebula once. Unless the cluster document forbids it, it also runs the commands that are safe.
+func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec, w *watch) (opennebula.RepairsLeft, error) {
 	r, err := s.newRepair(spec.Name, "keepone", func(string) {})
 	if err != nil {
 		return opennebula.RepairsLeft{}, err
@@ -136,29 +188,49 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 	if _, err := r.executor().RestoreLocks(ctx); err != nil {
 		s.Log.Warn("can't lock a VM again that keepone has unlocked", "service", string(spec.Name), "err", err)
 	}
-	found, err := r.inspectUntilRestart(ctx)
+	inspect := r.inspectUntilRestart
+	if w.isUrgent(clock.Now(ctx)) {
+		inspect = r.inspect
+	}
+	found, err := inspect(ctx)
 	if err != nil {
 		return opennebula.RepairsLeft{}, err
 	}
-	auto := spec.Reconcile == core.ReconcileAuto && !r.facts.State.Maintenance.On
-	if auto {
-		r.runDue(ctx, found)
+	if r.facts.State.RepairsItself(spec) && !r.facts.State.Maintenance.On {
+		r.runDue(ctx, found, w)
 	}
-	var left opennebula.RepairsLeft
-	settled := r.facts.Now.Sub(lastFailure(r.facts.State, spec.Name)) >= r.facts.Settle
+	return r.leftOf(found, w), nil
+}
+
+// leftOf returns the findings that the status names. It waits with all that OpenNebula may still correct.
+func (r *repair) leftOf(found []reconcile.Finding, w *watch) opennebula.RepairsLeft {
+	now := r.facts.Wall
+	settled := r.facts.Now.Sub(lastFailure(r.facts.State, r.service)) >= r.facts.Settle
 	settled = settled || (r.compared.TurnedBack.Pending() && !r.compared.Agrees()) // OpenNebula does not correct that
+	var left opennebula.RepairsLeft
+	seen := map[string]time.Time{}
+	w.yields = time.Time{}
 	for _, f := range found {
-		isHandled := f.Needs == opennebula.NeedsWait || f.InStatus
-		isRepaired := auto && f.Done
-		if isHandled || isRepaired || !settled {
+		if f.InStatus {
 			continue
 		}
-		left.Count++
-		if left.First == "" {
-			left.First = f.Text()
+		isDue := settled && f.Needs != opennebula.NeedsWait
+		if key := keyOf(f); f.IsInterrupted {
+			seen[key] = cmp.Or(w.seen[key], now)
+			lasts := now.Sub(seen[key])
+			isDue = lasts >= nameWaitAfter || (lasts >= nameAfter && f.Needs != opennebula.NeedsWait)
+			if !isDue {
+				w.yields = now
+			}
+		}
+		if isDue && !f.Done {
+			left.Add(f.Finding)
 		}
 	}
-	return left, nil
+	w.seen = seen
+	// The next operation of a VM is another one, even in the same state.
+	maps.DeleteFunc(w.sent, func(key string, _ time.Time) bool { return seen[key].IsZero() })
+	return left
 }
 
 // inspectUntilRestart cancels the inspection when a restart of VMs begins, because the two would compete for oned and for
@@ -180,13 +252,13 @@ func (r *repair) inspectUntilRestart(ctx context.Context) ([]reconcile.Finding, 
 }
 
 // runDue runs the safe commands that were not run a short time ago.
-func (r *repair) runDue(ctx context.Context, found []reconcile.Finding) {
+func (r *repair) runDue(ctx context.Context, found []reconcile.Finding, w *watch) {
 	ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 	defer cancel()
 	var due []*reconcile.Finding
 	var orders []reconcile.Finding
 	for i := range found {
-		if f := &found[i]; f.Order != "" && !r.isRecent(*f) && len(due) < ordersPerPass {
+		if f := &found[i]; f.Order != "" && r.isAutomatic(*f) && !r.isRecent(*f, w) && len(due) < ordersPerPass {
 			due, orders = append(due, f), append(orders, *f)
 		}
 	}
@@ -194,7 +266,9 @@ func (r *repair) runDue(ctx context.Context, found []reconcile.Finding) {
 		r.server.Log.Warn("record commands to repair OpenNebula", "service", string(r.service), "err", err)
 		return
 	}
+	defer r.applyGroups(ctx)
 	for _, f := range due {
+		w.sent[keyOf(*f)] = r.facts.Wall
 		if ctx.Err() != nil || !r.isHere() || r.server.Cluster.State().Maintenance.On {
 			return
 		}
@@ -215,8 +289,27 @@ func (r *repair) runLogged(ctx context.Context, f reconcile.Finding) bool {
 	return err == nil
 }
 
-// isRecent reports whether the command was run a short time ago.
-func (r *repair) isRecent(f reconcile.Finding) bool {
+// isAutomatic reports whether keepone runs a safe command without a request. The default leaves out what an operator may not
+// expect: a power-off in a cloud without the setup, and the start of a VM that has been off for long.
+func (r *repair) isAutomatic(f reconcile.Finding) bool {
+	if r.facts.State.Spec.Service(r.service).Reconcile == core.ReconcileAuto {
+		return true
+	}
+	if f.Order == reconcile.OrderFence {
+		_, isSetUp := opennebula.Setups.Get(&r.facts.State, string(r.service))
+		return isSetUp
+	}
+	d := r.facts.Details[f.VM]
+	stopped := cmp.Or(d.Last().RunEnd, vmstate.Previous(d).RunEnd)
+	return d.State != oned.StatePoweroff || r.facts.Wall.Sub(stopped) < reconcileFor
+}
+
+// isRecent reports whether the command was run a short time ago. An interrupted operation may need the same command in its next
+// state, or again after the next failover.
+func (r *repair) isRecent(f reconcile.Finding, w *watch) bool {
+	if f.IsInterrupted {
+		return r.facts.Wall.Sub(w.sent[keyOf(f)]) < repeatAfter
+	}
 	if f.Order != reconcile.OrderFence {
 		return r.facts.Wall.Sub(r.facts.Ordered(f.Command)) < repeatAfter
 	}

@@ -49,7 +49,7 @@ func TestNothingIsFencedWithoutNetwork(t *testing.T) {
 const oncePerReading = "one.system.config"
 
 func reconcileNow(t *testing.T, s *Server) (opennebula.RepairsLeft, error) {
-	return s.reconcileOnce(t.Context(), s.Cluster.State().Spec.Services[0])
+	return s.reconcileOnce(t.Context(), s.Cluster.State().Spec.Services[0], newWatch(onedRun{}, time.Now()))
 }
 
 // TestHowOftenOpenNebulaIsRead: often after a failure, rarely while something is left, and otherwise once.
@@ -80,7 +80,7 @@ func TestHowOftenOpenNebulaIsRead(t *testing.T) {
 		"the front-end runs elsewhere": {func(c *accesstest.Cluster, _ *accesstest.Oned) { c.MoveTo("n3") }, time.Minute, 0},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
-			s, cluster, cloud := newFencedCloud(t, "")
+			s, cluster, cloud := newFencedCloud(t, core.ReconcileReport)
 			time.Sleep(reconcileFor)
 			c.change(cluster, cloud)
 			steps := accesstest.WatchSteps(s.Daemon, cloud)
@@ -95,7 +95,7 @@ func TestHowOftenOpenNebulaIsRead(t *testing.T) {
 // TestOutageOfOpenNebulaIsLoggedOnce: the status keeps its findings meanwhile. A front-end that starts causes no warning.
 func TestOutageOfOpenNebulaIsLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _, cloud := newFencedCloud(t, "")
+		s, _, cloud := newFencedCloud(t, core.ReconcileReport)
 		cloud.Add(1, oned.LCMUnknown)
 		log, steps := accesstest.CaptureLog(s.Daemon), accesstest.WatchSteps(s.Daemon, cloud)
 		accesstest.InBackground(t, s.KeepReconciled)
@@ -124,11 +124,12 @@ func TestWhatTheStatusCounts(t *testing.T) {
 		left     int
 		warnings int
 	}{
-		"two VMs need a command": {left: 2},
+		"two VMs need a command": {mode: core.ReconcileReport, left: 2},
 		"keepone has run both":   {mode: core.ReconcileAuto},
+		"that is the default":    {},
 		"both commands fail":     {mode: core.ReconcileAuto, failing: "one.vm.action", left: 2, warnings: 2},
 		"they can't be recorded": {mode: core.ReconcileAuto, failing: "core.AddEvent", left: 2, warnings: 1},
-		"the host has just been fenced": {change: func(c *accesstest.Cluster, _ *accesstest.Oned) {
+		"the host has just been fenced": {mode: core.ReconcileReport, change: func(c *accesstest.Cluster, _ *accesstest.Oned) {
 			c.Change(func(state *core.State) { accesstest.Fenced(state, "n1", c.Now()) })
 		}},
 		"OpenNebula is about to notice the loss": {change: func(_ *accesstest.Cluster, o *accesstest.Oned) {
@@ -234,7 +235,7 @@ func TestStoppedDaemonSendsNoFurtherCommand(t *testing.T) {
 		found := accesstest.Must(r.inspect(t.Context()))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		r.runDue(ctx, found)
+		r.runDue(ctx, found, newWatch(onedRun{}, time.Now()))
 		if orders := cloud.Taken(); orders != nil || log.Warnings() > 0 {
 			t.Errorf("did %q; %d warnings", orders, log.Warnings())
 		}
@@ -257,7 +258,7 @@ func TestWhenAFenceIsNotRepeated(t *testing.T) {
 		"a drain":                       {core.Request{Kind: core.RequestDrain, Node: "n1", State: core.RequestOpen, At: now}, false},
 	} {
 		r := repair{facts: reconcile.Facts{Now: now, State: core.State{Requests: []core.Request{c.request}}}}
-		if got := r.isRecent(reconcile.Finding{Order: reconcile.OrderFence, Finding: opennebula.Finding{Node: "n1"}}); got != c.recent {
+		if got := r.isRecent(reconcile.Finding{Order: reconcile.OrderFence, Finding: opennebula.Finding{Node: "n1"}}, nil); got != c.recent {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

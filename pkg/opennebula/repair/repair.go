@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +20,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
-	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -85,6 +85,8 @@ type repair struct {
 	inventory cloud.Inventory
 	// compared is what OpenNebula listed, and what was running, at the last inspection.
 	compared reconcile.Comparison
+	// dueGroups are the security groups that applyGroups has to apply.
+	dueGroups []int
 }
 
 func (s *Server) newRepair(service core.ServiceName, by string, say func(string)) (*repair, error) {
@@ -114,14 +116,21 @@ func (r *repair) inspect(ctx context.Context) ([]reconcile.Finding, error) {
 	}
 	state := r.server.Cluster.State()
 	r.held = r.server.repairs.heldAt(r.service)
-	settle, err := access.SettleTime(ctx, r.client)
+	config, err := r.client.Configuration(ctx)
 	if err != nil {
 		return nil, r.unanswered(err)
 	}
-	f := reconcile.Facts{State: state, View: facts.View, Now: facts.Now, Wall: wall, Settle: settle, Off: off}
-	f.Started = f.Wall.Add(-f.Now.Sub(restart.StartOrdered(state, r.service)))
+	f := reconcile.Facts{State: state, View: facts.View, Now: facts.Now, Wall: wall, Settle: access.SettleTime(config), Off: off}
+	run, started := r.server.onedRunOf(state, r.service, f.Now, f.Wall)
+	f.Started = started
 	if err := r.read(ctx, &f); err != nil {
 		return nil, r.unanswered(err)
+	}
+	if err := r.readJobs(ctx, &f, run); err != nil {
+		return nil, r.unanswered(err)
+	}
+	if err := r.gatherEvidence(ctx, &f, config.Datastores); err != nil {
+		return nil, err
 	}
 	r.facts = f
 	found, err := r.compare(ctx)
@@ -203,10 +212,10 @@ func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
 		}
 		todo := slices.DeleteFunc(slices.Clone(found), func(f reconcile.Finding) bool {
 			isLateFence := f.Order == reconcile.OrderFence && pass > 0
-			return f.Order == "" || tried[f.Command] || isLateFence
+			return f.Order == "" || tried[f.Command+f.State] || isLateFence
 		})
 		if len(todo) == 0 || pass == maxPasses-1 {
-			rest := slices.DeleteFunc(plain(found), func(f opennebula.Finding) bool { return tried[f.Command] })
+			rest := slices.DeleteFunc(plain(found), func(f opennebula.Finding) bool { return tried[f.Command+f.State] })
 			return opennebula.Reconciled{Findings: append(done, rest...)}, nil
 		}
 		// A fence may take minutes. What is known of the other hosts is fresh now.
@@ -217,7 +226,7 @@ func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
 			if !r.isHere() {
 				return opennebula.Reconciled{Findings: done}, rpc.Refuse("%s has just moved away from %s: repeat the command", r.service, r.server.Node)
 			}
-			tried[f.Command] = true
+			tried[f.Command+f.State] = true
 			r.say(f.Command)
 			err := recorded
 			if err == nil {
@@ -233,6 +242,7 @@ func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
 				return opennebula.Reconciled{Findings: done}, ctx.Err()
 			}
 		}
+		r.applyGroups(ctx)
 	}
 	return opennebula.Reconciled{Findings: done}, nil
 }
@@ -275,6 +285,12 @@ func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 		}
 		return err
 	}
+	if f.Order == reconcile.OrderRetryJob {
+		return r.client.RetryBackupJob(ctx, f.ObjectID)
+	}
+	if f.Order == reconcile.OrderRecoverFlow {
+		return r.recoverFlow(ctx, f.ObjectID)
+	}
 	if err := r.checkNode(f.Node); err != nil {
 		return err
 	}
@@ -292,7 +308,39 @@ func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 		}
 	}
 	check := func() error { return r.checkNode(f.Node) }
-	return r.executor().Run(ctx, cloud.Action{VM: f.VM, Command: commands[f.Order], Seen: r.facts.Details[f.VM], Check: check})
+	if err := r.executor().Run(ctx, cloud.Action{VM: f.VM, Command: commands[f.Order], Seen: r.facts.Details[f.VM], Check: check}); err != nil {
+		return err
+	}
+	if len(f.SecurityGroups) > 0 {
+		r.dueGroups = opennebula.SortedSet(slices.Concat(r.dueGroups, f.SecurityGroups))
+	}
+	return nil
+}
+
+// applyGroups applies the security groups of the VMs whose start or hotplug was finished without its driver. OpenNebula can do that
+// only for all VMs of a group, so it is done once after all commands of a pass.
+func (r *repair) applyGroups(ctx context.Context) {
+	for _, group := range r.dueGroups {
+		if err := r.client.ApplySecurityGroup(ctx, group); err != nil {
+			r.server.Log.Warn("a repaired VM may lack the rules of its security group", "service", string(r.service),
+				"command", fmt.Sprintf("onesecgroup commit %d", group), "err", err)
+		}
+	}
+	r.dueGroups = nil
+}
+
+// flowTimeout limits a command for OneFlow.
+const flowTimeout = 20 * time.Second
+
+// recoverFlow runs OneFlow's own client, which knows where its server listens.
+func (r *repair) recoverFlow(ctx context.Context, flow int) error {
+	ctx, cancel := clock.WithTimeout(ctx, flowTimeout)
+	defer cancel()
+	code, output, err := r.server.ExecIn(r.service)(ctx, []string{"runuser", "-l", "oneadmin", "-c", fmt.Sprint("oneflow recover ", flow)})
+	if err == nil && code != 0 {
+		err = fmt.Errorf("exit code %d: %s", code, core.Truncate(output, access.MaxHostName))
+	}
+	return err
 }
 
 // checkNode returns an error if a node has resumed its heartbeats, has booted or was lost since the last inspection.

@@ -208,6 +208,7 @@ func TestReconcileSlowly(t *testing.T) {
 		cloud.Add(2, 3)
 		cloud.Takes = 5 * time.Second
 		keep(t, s, 20*time.Minute)
+		time.Sleep(cloud.Takes) // the last call ends
 		if busy := time.Duration(cloud.Calls) * cloud.Takes; busy > 5*time.Minute {
 			t.Errorf("oned was busy for %s of 20 minutes", busy)
 		}
@@ -277,7 +278,7 @@ func TestReconcileAuto(t *testing.T) {
 // TestReconcileReport: by default the status only says what is left, until it is repaired.
 func TestReconcileReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cluster, cloud := newCloud(t, "")
+		s, cluster, cloud := newCloud(t, core.ReconcileReport)
 		cluster.Change(func(state *core.State) { accesstest.Fenced(state, "n1", state.Now.Add(-30*time.Minute)) })
 		vm := cloud.Add(1, 16)
 		ctx, end := context.WithCancel(t.Context())

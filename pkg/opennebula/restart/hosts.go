@@ -17,8 +17,7 @@ import (
 
 // This file takes a lost host out of use in OpenNebula, and returns it.
 
-// disable disables every host that is off before any VM moves, because OpenNebula would place VMs there. The mark comes
-// first, because keepone enables only what it has disabled.
+// disable disables every host that is off before any VM moves, because OpenNebula would place VMs there.
 func (r *Restarter) disable(ctx context.Context, losses []*loss) error {
 	for _, l := range losses {
 		h := l.host
@@ -27,23 +26,35 @@ func (r *Restarter) disable(ctx context.Context, losses []*loss) error {
 		}
 		isOfflineForAgent := l.isOfflineForAgent()
 		l.Return = ""
-		if h.State == oned.HostDisabled || (h.State == oned.HostOffline && !isOfflineForAgent) {
+		if h.State == oned.HostOffline && !isOfflineForAgent {
 			continue
 		}
-		if err := r.Cloud.MarkLost(ctx, h.ID, true); err != nil {
+		if err := r.disableHost(ctx, h, "disabled a lost host in OpenNebula"); err != nil {
 			return err
 		}
-		if err := r.Cloud.SetHost(ctx, h.ID, oned.DisableHost); err != nil {
-			return err
-		}
-		h.State = oned.HostDisabled
-		h.Lost = true
-		r.Log.Info("disabled a lost host in OpenNebula", "service", string(r.Service), "host", h.Name)
 	}
 	return nil
 }
 
-// sweep enables hosts that are marked as lost without an open loss. An earlier state of the volume may have such marks.
+// disableHost disables a host unless it is disabled. The mark comes first, because keepone enables only what it has disabled.
+func (r *Restarter) disableHost(ctx context.Context, h *host, message string) error {
+	if h.State == oned.HostDisabled {
+		return nil
+	}
+	if err := r.Cloud.MarkLost(ctx, h.ID, true); err != nil {
+		return err
+	}
+	if err := r.Cloud.SetHost(ctx, h.ID, oned.DisableHost); err != nil {
+		return err
+	}
+	h.State = oned.HostDisabled
+	h.Lost = true
+	r.Log.Info(message, "service", string(r.Service), "host", h.Name)
+	return nil
+}
+
+// sweep enables hosts that are marked as lost without an open loss: those that were only silent, and those with a mark from an
+// earlier state of the volume.
 func (r *Restarter) sweep(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
 	if err := r.finishAgentRestarts(ctx, state, s, losses); err != nil {
 		return err
@@ -173,6 +184,9 @@ func (r *Restarter) checkHost(ctx context.Context, state *core.State, s *invento
 	}
 	if isKeptOutOfUse(state, h) {
 		return r.finishReturn(ctx, l)
+	}
+	if h.State == oned.HostDisabled && !r.hasAllLogins(s, l) {
+		return nil
 	}
 	if h.Heard.After(s.wall(l.Down)) && !h.State.Failed() && h.State != oned.HostInit { // its agent runs already
 		return r.returnWithoutAgentStart(ctx, l)

@@ -22,7 +22,7 @@ func TestHostIsBackOnlyWhenItIsMonitored(t *testing.T) {
 		w.change(offlinePause-time.Millisecond, func() { w.boot(n1) })
 		w.pass(time.Millisecond)
 		w.wantSent("disable n1")
-		w.pass(time.Second)
+		w.pass(2 * time.Second) // the check of its logins takes one pass
 		w.wantSent("offline n1")
 		w.pass(agentTime - 10*time.Second)
 		w.wantSent("enable n1")
@@ -125,7 +125,7 @@ func TestHostDoesNotStayOfflineAfterAnInterruption(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.loseN1(time.Minute)
-				w.change(1500*time.Millisecond, func() { w.boot(n1) })
+				w.change(2500*time.Millisecond, func() { w.boot(n1) })
 				w.wantN1(oned.HostOffline, true)
 				interrupt(w)
 				w.pass(time.Minute)

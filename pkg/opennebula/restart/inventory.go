@@ -129,7 +129,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []host
 		h.loginsEndedAt = r.logins[h.ID].endedAt
 	}
 	s.stopped = r.readStopped(state, s)
-	s.driversAreBusy = s.isPartial || r.countOperations(s) >= busyDrivers
+	s.driversAreBusy = s.isPartial || r.countOperations(s) >= vmstate.BusyDrivers
 	return s, nil
 }
 
@@ -156,9 +156,6 @@ func matchHosts(state *core.State, offers []oned.Offer, machines []hoststate.Mac
 	}
 	return hosts
 }
-
-// busyDrivers is the number of operations from which a driver may have no free thread. By default it has 15.
-const busyDrivers = 8
 
 // countOperations returns how many VMs occupy a thread of a driver. It leaves out those on dead hosts, whose
 // connections keepone closes, and keepone's own starts, which are queued after the operations that the loss has hit.

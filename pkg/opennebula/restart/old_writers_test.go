@@ -43,7 +43,7 @@ func TestStorageFenceLeavesVMWithAWritablePartOutsideItsTemplate(t *testing.T) {
 				w.inspect(device)
 				w.addVMOnCeph()
 				w.silenceN1(deadBMC, 3*time.Minute)
-				w.wantSent("cut off n1 for [1]; disable n1; lose n1; migrate vm1 to n2")
+				w.wantSent("disable n1; cut off n1 for [1]; lose n1; migrate vm1 to n2")
 				w.wantReason("*VM vm0: it may still run on n1, and libvirt shows a part that may write outside of Ceph*")
 				w.change(time.Minute, func() { w.cutPower(n1) })
 				w.wantSent("lose n1; block client of vm0; migrate vm0 to n2")
@@ -53,7 +53,7 @@ func TestStorageFenceLeavesVMWithAWritablePartOutsideItsTemplate(t *testing.T) {
 }
 
 func TestStorageFenceLeavesVMThatWasNeverInspected(t *testing.T) {
-	for level, sent := range map[int]string{core.LevelSafeDefaults: "", core.OldestLevel: movesFirstVM} {
+	for level, sent := range map[int]string{core.LevelSafeDefaults: "disable n1", core.OldestLevel: movesFirstVM} {
 		inWorld(t, func(w *world) {
 			w.state.Level = level // below LevelSafeDefaults the last holder may not have stored any inspection
 			w.withStorageFence()

@@ -53,6 +53,9 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 			return paceWatch, err
 		}
 		r.prepareFences(ctx, &state, machines)
+		if err := r.cordon(ctx, &state, machines); err != nil { // the restart of VMs matters more
+			r.Log.Debug("OpenNebula may still send VMs to a silent host", "service", string(r.Service), "err", err)
+		}
 		losses, next = r.losses(&state, machines)
 	}
 	needsFence := r.anyNeedsStorageFence(&state, machines)

@@ -185,7 +185,7 @@ func TestBusyPassesKeepTheirPause(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addVM("BOOT", n1)
 		w.loseN1(2 * time.Second)
-		if want := int(2 * time.Second / busyPause); w.passes < want-2 || w.passes > want+4 {
+		if want := int(2*time.Second/busyPause + 2*time.Second/plansEvery); w.passes < want-2 || w.passes > want+4 {
 			t.Errorf("%d passes, want about %d", w.passes, want)
 		}
 	})

@@ -13,7 +13,7 @@ func TestStorageFenceLeavesVMThatWritesThroughRawSection(t *testing.T) {
 		w.withStorageFence()
 		w.addVMOnCeph().Raw = oned.Raw{MayWrite: true}
 		w.silenceN1(deadBMC, 3*time.Minute)
-		w.wantSent("")
+		w.wantSent("disable n1")
 	})
 }
 

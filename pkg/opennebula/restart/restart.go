@@ -23,7 +23,9 @@
 //	incoming.go     stops a copy that a lost source has left half migrated
 //	cutoff.go       cuts off the lost clients of Ceph
 //	logins.go       closes the connections of drivers to a dead host
+//	cordon.go       keeps OpenNebula from sending VMs to a silent host
 //	hosts.go        disables a lost host, and returns it to use
+//	host_logins.go  keeps it disabled until its logins work
 //	agent_mark.go   marks a host that is offline only for the restart of its monitoring agent
 //	silent.go       has a host powered off that hangs
 //	storagefence.go has a host cut off from Ceph whose fence devices do not respond
@@ -60,6 +62,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/logins"
 )
 
 // Reader reads OpenNebula. *oned.Client is one.
@@ -74,6 +77,8 @@ type HostChanger interface {
 	MarkLost(ctx context.Context, host int, lost bool) error
 	MarkDrained(ctx context.Context, host int, drained bool) error
 	MarkAgentRestart(ctx context.Context, host int, restarts bool) error
+	Plan(ctx context.Context, cluster int) (oned.Plan, error)
+	DeletePlan(ctx context.Context, cluster int) error
 }
 
 // VMChanger changes OpenNebula's virtual machines. *oned.Client is one.
@@ -123,6 +128,8 @@ type Machines interface {
 	Crashes(ctx context.Context, node core.NodeName, host string) ([]libvirt.Crash, error)
 	// StopIncoming destroys a VM on a host only if it is paused there because of a migration.
 	StopIncoming(ctx context.Context, host string, vm int) error
+	// CheckLogins returns the logins to and from a host that fail, although they work among its peers.
+	CheckLogins(ctx context.Context, host string, peers []string) []logins.Fault
 	// PrepareFence begins the checks for a call of Fence that follows within LoginAhead. It does not wait.
 	PrepareFence(ctx context.Context, machine core.NodeName)
 }
@@ -163,24 +170,26 @@ type Restarter struct {
 
 // memory is what a Restarter keeps between passes. The next Restarter begins without it, which only repeats work.
 type memory struct {
-	swept     bool // a pass has searched for hosts that an earlier state of the volume lists as lost
-	vms       map[int]*vmRecord
-	queries   map[queryKey]*queries
-	logins    map[int]loginRecord // by host
-	agents    map[int]*agentStart // by host
-	busyHosts map[int]busyHost
-	fences    map[core.NodeName]*fenceTry
-	storage   map[core.NodeName]*storageAttempt
-	power     *hoststate.Reader
-	fencing   clock.Group
-	querying  clock.Group
-	running   context.Context // of Run, because queries and requests for a fence outlast their pass
-	failure   string          // of the last pass
-	selection selection
-	copies    knownCopies
-	view      core.View // of the leader, at the start of the pass
-	viewAt    core.Time
-	busyRest  time.Duration // the pause that the last pass needs if it has returned paceBusy
+	swept       bool // a pass has searched for hosts that an earlier state of the volume lists as lost
+	vms         map[int]*vmRecord
+	queries     map[queryKey]*queries
+	logins      map[int]loginRecord // by host
+	agents      map[int]*agentStart // by host
+	busyHosts   map[int]busyHost
+	cordons     cordons
+	loginChecks map[int]*loginCheck // by host
+	fences      map[core.NodeName]*fenceTry
+	storage     map[core.NodeName]*storageAttempt
+	power       *hoststate.Reader
+	fencing     clock.Group
+	querying    clock.Group
+	running     context.Context // of Run, because queries and requests for a fence outlast their pass
+	failure     string          // of the last pass
+	selection   selection
+	copies      knownCopies
+	view        core.View // of the leader, at the start of the pass
+	viewAt      core.Time
+	busyRest    time.Duration // the pause that the last pass needs if it has returned paceBusy
 }
 
 // newMemory returns the memory of a Restarter that has made no pass.
@@ -188,7 +197,7 @@ func newMemory() memory {
 	return memory{
 		vms: map[int]*vmRecord{}, queries: map[queryKey]*queries{}, logins: map[int]loginRecord{},
 		agents: map[int]*agentStart{}, fences: map[core.NodeName]*fenceTry{}, storage: map[core.NodeName]*storageAttempt{},
-		busyHosts: map[int]busyHost{},
+		busyHosts: map[int]busyHost{}, cordons: cordons{done: map[core.NodeName]bool{}}, loginChecks: map[int]*loginCheck{},
 	}
 }
 

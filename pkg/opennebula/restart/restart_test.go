@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // These tests run the whole loop in a world. n1 is the node that is lost.
@@ -90,11 +91,12 @@ func TestTargetOfAFailedMigrationMustRespond(t *testing.T) {
 				vm.runsOn = []int{n3}
 				silence(w.hosts[n3])
 				w.loseN1(time.Minute)
-				w.wantSent("disable n1; lose n1; block client of vm1; migrate vm1 to n2")
+				w.wantSentAfterCordon("lose n1; block client of vm1; migrate vm1 to n2")
 				w.wantReason("*1 waits for an operator. VM vm0: since a migration it may run on n3*")
 
 				w.change(time.Minute, func() { *w.hosts[n3] = worldHost{Offer: w.hosts[n3].Offer, live: core.LiveOnline} })
 				w.wantReason("*VM vm0: it runs on n3, but OpenNebula lists it on n1*")
+				w.sent = slices.DeleteFunc(w.sent, func(call string) bool { return call == "enable n3" })
 				w.change(time.Minute, func() { vm.runsOn = nil })
 				w.wantSent("block client of vm0; migrate vm0 to n2")
 			})
@@ -325,7 +327,7 @@ func TestHangingStartMovesOnceItsHostIsQuiet(t *testing.T) {
 func TestHangingStartWaitsIfItMayBeQueued(t *testing.T) {
 	for name, prepare := range map[string]func(*world){
 		"the drivers are busy": func(w *world) {
-			for range busyDrivers {
+			for range vmstate.BusyDrivers {
 				w.addVM("BACKUP", n3)
 			}
 		},

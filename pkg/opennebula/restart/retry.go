@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
@@ -87,6 +88,9 @@ func (c vmCase) startHere(command vmstate.Command) decision {
 	var d decision
 	if c.record.attempts.count >= quietTries {
 		cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula gives no reason")
+		if refusal := ssh.RefusalIn(ssh.Explain(cause)); refusal != nil { // ssh begins that message with a row of signs
+			cause = "the login there fails, because " + refusal.Error()
+		}
 		d = waitFor(opennebula.ForOperator, "it does not start on %s: %s. keepone keeps trying%s",
 			c.own.Name, core.Truncate(cause, maxReason), adviceToTryNow(command))
 		if stays := c.whyItStays(); stays != "" {

@@ -57,6 +57,7 @@ func TestStepsInTheReturnOfAHost(t *testing.T) {
 				w.broken[c.broken] = true
 				r := w.idleRestarter()
 				s, l := w.bootedN1(r, c.from)
+				r.loginChecks[l.host.ID] = &loginCheck{down: l.Down, isDone: true}
 				next := r.returnHost(w.t.Context(), &w.state, s, l)
 				w.wantSent(c.sent)
 				if l.Return != c.to || next != c.next || (l.Obstacle != "") != (c.broken != "") {

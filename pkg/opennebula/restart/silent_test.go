@@ -24,7 +24,7 @@ func TestHangingNodeIsFencedOnlyAfterVMsAfter(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addVM("RUNNING", n1)
 		w.silenceN1("on", guestsAfter-time.Second)
-		w.wantSent("")
+		w.wantSent("disable n1")
 		if w.row().Open {
 			t.Errorf("a short silence is a loss: %+v", w.row())
 		}
@@ -35,7 +35,7 @@ func TestHangingNodeIsFencedOnlyAfterVMsAfter(t *testing.T) {
 			t.Errorf("a fence that is under way needs no operator: %+v, events %q", row, w.events())
 		}
 		w.change(time.Second, func() { w.cutPower(n1) })
-		w.wantSent("disable n1; lose n1; block client of vm0; migrate vm0 to n2")
+		w.wantSent("lose n1; block client of vm0; migrate vm0 to n2")
 		w.wantReason("1 VM of n1 runs again on n2 after 19 s")
 	})
 }
@@ -89,7 +89,7 @@ func TestWhichSilentNodeIsFenced(t *testing.T) {
 				w.addVM("RUNNING", n2)
 				c.prepare(w)
 				w.silenceN1(c.power, guestsAfter+5*time.Second)
-				w.wantSent(c.sent)
+				w.wantSentAfterCordon(c.sent)
 				w.wantReason(c.reason)
 			})
 		})
@@ -158,7 +158,7 @@ func TestWhichSilentStandaloneHostIsFenced(t *testing.T) {
 						w.silence(h2, c.otherPower)
 					}
 				})
-				w.wantSent(c.sent)
+				w.wantSentAfterCordon(c.sent)
 				if advice := w.rowOf("h1").Advice; !strings.HasPrefix(advice, c.advice) || (advice == "") != (c.advice == "") {
 					t.Errorf("the advice is %q, want %q", advice, c.advice)
 				}
@@ -172,7 +172,7 @@ func TestRefusedFenceIsRepeatedLessAndLessOften(t *testing.T) {
 		w.addVM("RUNNING", n1)
 		w.refuses["fence"] = "no"
 		w.silenceN1("on", guestsAfter+firstFencePause-time.Second)
-		w.wantSent("refused: fence n1")
+		w.wantSent("disable n1; refused: fence n1")
 		w.pass(2 * firstFencePause)
 		w.wantSent("refused: fence n1")
 		w.pass(5 * time.Second)
@@ -181,7 +181,7 @@ func TestRefusedFenceIsRepeatedLessAndLessOften(t *testing.T) {
 		// The pause belongs to one silence, so the next one does not wait for it.
 		w.change(time.Second, func() { w.hearAgain(n1) })
 		w.change(guestsAfter+2*time.Second, func() { w.silence(n1, "on") })
-		w.wantSent("refused: fence n1")
+		w.wantSent("enable n1; disable n1; refused: fence n1")
 	})
 }
 
@@ -190,7 +190,7 @@ func TestSlowFenceIsRequestedOnce(t *testing.T) {
 		w.addVM("RUNNING", n1)
 		w.fenceLag = time.Hour
 		w.silenceN1("on", time.Minute)
-		w.wantSent("fence n1")
+		w.wantSent("disable n1; fence n1")
 	})
 }
 
@@ -200,7 +200,7 @@ func TestEndOfASilenceIsReportedOnlyIfItsBeginningWas(t *testing.T) {
 			w.addVM("RUNNING", n1)
 			w.silenceN1(power, guestsAfter+5*time.Second)
 			w.change(5*time.Second, func() { w.hearAgain(n1) })
-			w.wantSent("")
+			w.wantSent("disable n1; enable n1")
 			events := w.events()
 			if len(events) != want || (want > 0 && !strings.Contains(events[1], "heard again without a reboot")) || w.row().IsUnfinished() {
 				t.Errorf("%s: events %q, loss %+v", power, events, w.row())
@@ -218,7 +218,7 @@ func TestBootBeforeASilenceRestartsOnlyTheAgent(t *testing.T) {
 		w.start()
 		w.pass(guestsAfter + 5*time.Second)
 		w.change(5*time.Second, func() { w.hearAgain(n1) })
-		w.wantSent("offline n1; enable n1")
+		w.wantSent("disable n1; offline n1; enable n1")
 	})
 }
 

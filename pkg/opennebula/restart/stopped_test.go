@@ -145,7 +145,7 @@ func TestStoppedVMOfASilentHostWaitsForItsFence(t *testing.T) {
 		w.putStopped(w.due(0, 1))
 		w.start()
 		w.pass(20 * time.Second)
-		w.wantSent("resume vm1; fence n1")
+		w.wantSent("disable n1; resume vm1; fence n1")
 		w.wantStopped("[0]", "sends no heartbeats and is not proven off")
 	})
 }

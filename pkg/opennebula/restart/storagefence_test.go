@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,16 +85,16 @@ func (w *world) addVMOnCeph() *worldVM {
 	return vm
 }
 
-const movesFirstVM = "cut off n1 for [0]; disable n1; lose n1; migrate vm0 to n2"
+const movesFirstVM = "disable n1; cut off n1 for [0]; lose n1; migrate vm0 to n2"
 
 func TestUnpluggedNodeIsCutOffAtVMsAfter(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.withStorageFence()
 		w.addVMOnCeph()
 		w.silenceN1(deadBMC, guestsAfter-100*time.Millisecond)
-		w.wantSent("")
+		w.wantSent("disable n1")
 		w.pass(time.Second)
-		w.wantSent(movesFirstVM)
+		w.wantSent(strings.TrimPrefix(movesFirstVM, "disable n1; "))
 		if events := w.events(); !slices.Equal(events, []string{"1 VM of n1 runs again on n2 after 15 s"}) || w.row().Proof != core.ProofStorage {
 			t.Errorf("events %q, proof %s", events, w.row().Proof)
 		}
@@ -155,7 +156,7 @@ func TestWhichSilentNodeIsNotCutOff(t *testing.T) {
 				w.addVM("RUNNING", n1)
 				c.given(w, w.withStorageFence())
 				w.silenceN1(c.power, guestsAfter+5*time.Second)
-				w.wantSent(c.sent)
+				w.wantSentAfterCordon(c.sent)
 				w.wantReason(c.reason)
 			})
 		})

@@ -18,12 +18,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/logins"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // world is what a Restarter on n2 works with: keepone's cluster, OpenNebula, and the nodes n1, n2 and n3, which are
 // the hosts 0, 1 and 2. It is meant for single rules. The simulator has the timing of whole clusters.
 type world struct {
+	plan         oned.Plan
+	planReadings int
+	loginFaults  []logins.Fault
+
 	t        *testing.T
 	epoch    time.Time // cluster time 0
 	stop     func()    // of the running Restarter
@@ -305,6 +310,19 @@ func (w *world) wantSent(want string) {
 		w.t.Errorf("sent: %s\nwant: %s", got, want)
 	}
 	w.sent = nil
+}
+
+// wantSentAfterCordon is wantSent for what follows once the silent hosts are disabled.
+func (w *world) wantSentAfterCordon(want string) {
+	w.t.Helper()
+	w.mu.Lock()
+	disabled := 0
+	for disabled < len(w.sent) && strings.HasPrefix(w.sent[disabled], "disable ") {
+		disabled++
+	}
+	w.sent = w.sent[disabled:]
+	w.mu.Unlock()
+	w.wantSent(want)
 }
 
 func (w *world) forgetSent() { w.change(0, func() { w.sent = nil }) }
@@ -764,3 +782,23 @@ func (w *world) Lock(ctx context.Context, id int, level oned.Lock) error {
 }
 
 func (*world) Version(context.Context) (string, error) { return "6.10.0", nil }
+
+func (w *world) Plan(context.Context, int) (oned.Plan, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.planReadings++
+	return w.plan, nil
+}
+
+func (w *world) DeletePlan(context.Context, int) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.plan = oned.Plan{}
+	return nil
+}
+
+func (w *world) CheckLogins(context.Context, string, []string) []logins.Fault {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.loginFaults
+}

@@ -13,7 +13,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/logins"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -92,7 +94,7 @@ func (s *Server) checkLogins(ctx context.Context, service core.ServiceName, host
 	}
 	due := slices.DeleteFunc(slices.Clone(hosts), func(host hostMonitoring) bool {
 		usesLibvirt := slices.ContainsFunc(offers, func(o oned.Offer) bool { return o.ID == host.ID && o.HasLibvirt() })
-		return !usesLibvirt || (host.exempt != "" && host.fault != "")
+		return !usesLibvirt || host.exempt == noHeartbeats || host.State == oned.HostOffline
 	})
 	checks := make([]api.Check, len(due))
 	for first := 0; first < len(due); first += loginsAtOnce {
@@ -115,6 +117,9 @@ func (s *Server) checkLogin(ctx context.Context, service core.ServiceName, host 
 	switch {
 	case err == nil:
 		check.OK, check.Text = true, "the front-end can log in and reach libvirt"
+	case ssh.IsRefusal(err): // unlike a host that does not respond, that has nothing to do with its boot or its maintenance
+		fault := logins.Fault{From: logins.FrontEnd, To: host.Name, Cause: ssh.RefusalIn(err)}
+		check.Text = fmt.Sprintf("no VM can start on %s, because %s. %s", host.Name, fault.Text(), fault.Advice())
 	case host.exempt != "":
 		check.OK, check.Text = true, "not checked, because "+host.exempt
 	default:

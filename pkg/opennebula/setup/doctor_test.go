@@ -23,13 +23,7 @@ func TestChecksOfOneHost(t *testing.T) {
 		"in use":          {func(*monitored) {}, monitors, logsIn},
 		"without libvirt": {func(m *monitored) { m.cloud.Host(3).Driver = "lxc" }, monitors, ""},
 		"new":             {func(m *monitored) { m.cloud.Host(3).State = oned.HostInit }, "OpenNebula is starting to monitor it", logsIn},
-		"disabled":        {func(m *monitored) { m.cloud.Host(3).State = oned.HostDisabled }, "not checked, because it is disabled", ""},
-		"drained, without sshd": {func(m *monitored) {
-			m.cluster.Change(func(s *core.State) {
-				accesstest.SetNode(s, core.Node{Name: "n3", State: core.NodeOnline, Standby: true})
-			})
-			m.refuseLogins("n3")
-		}, monitors, "not checked, because it is drained"},
+		"disabled":        {func(m *monitored) { m.cloud.Host(3).State = oned.HostDisabled }, "not checked, because it is disabled", logsIn},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			m := newMonitored(t)
@@ -95,4 +89,18 @@ func TestDoctorReportsOnlyFrontEndsInUse(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestRefusedLoginOfADrainedHostFails: a new machine is drained or disabled, and its operator wants to know whether it works.
+func TestRefusedLoginOfADrainedHostFails(t *testing.T) {
+	accesstest.InBubble(t, "n3", func(t *testing.T) {
+		m := newMonitored(t)
+		m.cluster.Change(func(s *core.State) {
+			accesstest.SetNode(s, core.Node{Name: "n3", State: core.NodeOnline, Standby: true})
+		})
+		m.refuseLogins("n3")
+		if got := checkOf(accesstest.Must(m.checkUsable(t.Context(), "one")).Checks, "login n3"); got.OK || !strings.Contains(got.Text, "authorized_keys on n3") {
+			t.Errorf("%+v", got)
+		}
+	})
 }

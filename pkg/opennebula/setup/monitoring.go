@@ -50,6 +50,8 @@ const (
 	justStarted = "OpenNebula has just started or continued"
 )
 
+const noHeartbeats = "it sends no heartbeats"
+
 // readMonitoring returns the monitoring of each host of a front-end on this node.
 func (s *Server) readMonitoring(ctx context.Context, service core.ServiceName) ([]hostMonitoring, error) {
 	client, err := s.Client(service)
@@ -111,16 +113,15 @@ func staleAfter(period time.Duration) time.Duration { return 2*period + time.Min
 // exemptFromMonitoring returns why a host need not be monitored now, or "". Each of these reasons was requested by an
 // operator, is reported elsewhere, or expires automatically.
 func exemptFromMonitoring(state *core.State, view core.View, now core.Time, host oned.Host) string {
-	if host.State == oned.HostDisabled || host.State == oned.HostOffline {
-		return "it is " + host.State.String() + " in OpenNebula"
-	}
 	name, _ := state.Spec.MachineOf(host.Name)
 	node, isNode := state.Nodes[name]
 	guard, hasGuard := hoststate.GuardOf(state, name)
 	booted := max(state.Machines[name].Booted, guard.Booted)
 	switch {
 	case isNode && view.Nodes[name].Live != core.LiveOnline, hasGuard && view.Hosts[name].Live != core.LiveOnline:
-		return "it sends no heartbeats"
+		return noHeartbeats
+	case host.State == oned.HostDisabled, host.State == oned.HostOffline:
+		return "it is " + host.State.String() + " in OpenNebula"
 	case node.Standby:
 		return "it is drained"
 	case booted != 0 && now.Sub(booted) < bootGrace:

@@ -196,7 +196,7 @@ func TestCheckLogsIn(t *testing.T) {
 		m.refuseLogins("n3")
 		usable, err := m.checkUsable(t.Context(), "one")
 		failed := failedChecks(usable.Checks)
-		if err != nil || len(failed) != 1 || !strings.HasPrefix(failed[0], "login n3: no VM can start on n3") || !strings.Contains(failed[0], "Permission denied") {
+		if err != nil || len(failed) != 1 || !strings.HasPrefix(failed[0], "login n3: no VM can start on n3") || !strings.Contains(failed[0], "refuses oneadmin's key") {
 			t.Errorf("%q, %v", failed, err)
 		}
 		m.cloud.Mute = true

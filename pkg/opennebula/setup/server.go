@@ -27,6 +27,7 @@ type Server struct {
 	isAutomatic atomic.Bool // keepone itself wants or holds settingUp
 	monitoring  monitoringWatch
 	units       unitWatch
+	downUnits   downUnits
 }
 
 // PoolChecker checks keepone's access to the pools of OpenNebula's datastores.
@@ -61,12 +62,13 @@ func (s *Server) Register(d *plugin.Daemon) {
 		return cephcli.AllowReading(ctx, d.File.Ceph.Conf, user, pools)
 	}
 	keepPoolsReadable := func(ctx context.Context) { s.keepPoolsReadable(ctx, allowReading) }
-	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits, s.discoverFrontEnds, s.keepSetUp, keepPoolsReadable)
+	d.WhenCurrent(watchDrivers, s.watchMonitoring, s.watchUnits, s.watchRunningUnits, s.discoverFrontEnds, s.keepSetUp, keepPoolsReadable)
 	d.Checks = append(d.Checks, s.doctor, s.doctorPools)
 	d.Own = append(d.Own, func(own *api.Own) {
 		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())
 		opennebula.OwnUnmonitored.Set(&own.Extra, s.monitoring.unmonitored())
 		opennebula.OwnFailedUnits.Set(&own.Extra, s.units.list())
+		opennebula.OwnDownUnits.Set(&own.Extra, s.downUnits.list())
 	})
 	d.Inspector = s
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+	"github.com/keepone-ha/keepone/pkg/opennebula/logins"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
 )
@@ -170,6 +171,10 @@ func (p restartParts) Domains(ctx context.Context, node core.NodeName, host stri
 
 func (p restartParts) Crashes(ctx context.Context, node core.NodeName, host string) ([]libvirt.Crash, error) {
 	return p.server.Crashes(ctx, p.service, node, host)
+}
+
+func (p restartParts) CheckLogins(ctx context.Context, host string, peers []string) []logins.Fault {
+	return p.server.CheckLogins(ctx, p.service, host, peers)
 }
 
 func (p restartParts) PrepareFence(ctx context.Context, machine core.NodeName) {

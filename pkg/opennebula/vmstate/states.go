@@ -219,3 +219,6 @@ func (s State) HasDriver() bool {
 		return !s.Failed
 	}
 }
+
+// BusyDrivers is the number of operations from which a driver may have no free thread. By default it has 15.
+const BusyDrivers = 8

@@ -24,6 +24,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/storage"
 )
@@ -130,7 +131,7 @@ func (c *Cluster) Facts(context.Context) api.Facts {
 
 // NewDaemon returns the daemon of n2, its cluster, and OpenNebula with the hosts n1, n2 and n3. It has to
 // be called in a bubble of synctest.
-func NewDaemon(t *testing.T, reconcile string) (*access.Daemon, *Cluster, *Oned) {
+func NewDaemon(t *testing.T, mode string) (*access.Daemon, *Cluster, *Oned) {
 	t.Helper()
 	now := core.Time(100 * time.Hour)
 	state := core.State{
@@ -138,7 +139,7 @@ func NewDaemon(t *testing.T, reconcile string) (*access.Daemon, *Cluster, *Oned)
 		Spec: core.Spec{
 			Nodes: []core.NodeSpec{{Name: "n1", BMC: &core.BMCSpec{}}, {Name: "n2"}, {Name: "n3"}},
 			Services: []core.ServiceSpec{
-				{Name: "one", Reconcile: reconcile, Network: core.NetworkSpec{Bridge: "br0"}, Probes: []core.ProbeSpec{{Kind: "opennebula", User: "oneadmin", Password: "sealed:"}}}, {Name: "other"},
+				{Name: "one", Reconcile: mode, Network: core.NetworkSpec{Bridge: "br0"}, Probes: []core.ProbeSpec{{Kind: "opennebula", User: "oneadmin", Password: "sealed:"}}}, {Name: "other"},
 			},
 		},
 		Nodes: map[core.NodeName]core.Node{},
@@ -170,6 +171,8 @@ func NewDaemon(t *testing.T, reconcile string) (*access.Daemon, *Cluster, *Oned)
 	}, FrontEnds: ServeOned(t, cloud), ListVMs: func(context.Context) ([]libvirt.VM, error) { return nil, nil }}
 	s.IsPlanActive = noPlan
 	s.ListCrashes = noCrashes
+	s.Operations = idleHosts{}
+	s.OwnView = func(core.State) core.View { return core.View{} }
 	s.Call = requeststest.CallItself(s.ServeHolder)
 	s.IsOff = func(context.Context, core.NodeName) (bool, error) { return true, nil }
 	t.Cleanup(func() {
@@ -285,3 +288,14 @@ func NoLockedImages(context.Context, []string, []netip.Addr) ([]string, error) {
 func noPlan(*core.State) bool { return false }
 
 func noCrashes(context.Context) ([]libvirt.Crash, error) { return nil, nil }
+
+// idleHosts implements access.Operations for hosts on which nothing runs.
+type idleHosts struct{}
+
+func (idleHosts) InFrontEnd(context.Context, core.ServiceName) (reconcile.DriverWork, error) {
+	return reconcile.DriverWork{}, nil
+}
+
+func (idleHosts) OnHost(context.Context, core.ServiceName, string, string, []libvirt.Subject) (libvirt.Remains, error) {
+	return libvirt.Remains{OtherWork: -1}, nil
+}

@@ -301,6 +301,12 @@ func (o *Oned) answer(method string, arguments []string) (payload, refusal strin
 		return "<CLUSTER_POOL></CLUSTER_POOL>", ""
 	case "one.vmgrouppool.info":
 		return "<VM_GROUP_POOL></VM_GROUP_POOL>", ""
+	case "one.backupjobpool.info":
+		return "<BACKUPJOB_POOL></BACKUPJOB_POOL>", ""
+	case "one.documentpool.info":
+		return "<DOCUMENT_POOL></DOCUMENT_POOL>", ""
+	case "one.cluster.info":
+		return "<CLUSTER></CLUSTER>", ""
 	case "one.vdcpool.info":
 		return "<VDC_POOL>" + o.VDCs + "</VDC_POOL>", ""
 	case "one.system.version":

@@ -1,0 +1,104 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+)
+
+// This file keeps OpenNebula's own automation from sending VMs to a host that has fallen silent. OpenNebula would notice that only
+// after minutes, and a cold migration stops its VM before it needs the target.
+
+// plansEvery limits how often the plans are read while a machine is away. A plan starts its next migration when one has ended.
+const plansEvery = time.Second
+
+// cordons is what a Restarter remembers about the silent machines.
+type cordons struct {
+	// done contains those whose host was handled in their present silence. An operator may enable it again.
+	done    map[core.NodeName]bool
+	plansAt time.Time
+}
+
+// cordon disables the hosts of silent machines, and deletes the plans that involve a machine that is away. It does not call
+// OpenNebula while all machines are up. sweep enables a host again, unless it becomes a loss.
+func (r *Restarter) cordon(ctx context.Context, state *core.State, machines []hoststate.Machine) error {
+	isSilent, isAnyAway, isAnyNew := map[core.NodeName]bool{}, false, false
+	for _, m := range machines {
+		isSilent[m.Name] = m.State == hoststate.Silent
+		isAnyAway = isAnyAway || m.State == hoststate.Silent || m.State == hoststate.Off
+		isAnyNew = isAnyNew || (m.State == hoststate.Silent && !r.cordons.done[m.Name])
+	}
+	maps.DeleteFunc(r.cordons.done, func(name core.NodeName, _ bool) bool {
+		r.swept = r.swept && isSilent[name]
+		return !isSilent[name]
+	})
+	if !isAnyNew && (!isAnyAway || clock.Since(ctx, r.cordons.plansAt) < plansEvery) {
+		return nil
+	}
+	r.cordons.plansAt = clock.Now(ctx)
+	offers, err := r.Cloud.Offers(ctx)
+	if err != nil {
+		return err
+	}
+	hosts := matchHosts(state, offers, machines)
+	for _, h := range hosts {
+		if isSilent[h.machine.Name] && !r.cordons.done[h.machine.Name] && h.HasLibvirt() && h.State != oned.HostOffline {
+			r.cordons.done[h.machine.Name] = false // it may get its mark, although the next call fails
+			if err := r.disableHost(ctx, h, "disabled a silent host in OpenNebula"); err != nil {
+				return err
+			}
+		}
+	}
+	for name, silent := range isSilent {
+		if silent {
+			r.cordons.done[name] = true
+		}
+	}
+	return r.deletePlans(ctx, hosts)
+}
+
+// deletePlans deletes each plan that would move a VM to or from a host that is away. A plan that is only a proposal stays while the
+// host may be back in a moment.
+func (r *Restarter) deletePlans(ctx context.Context, hosts []*host) error {
+	plans := map[int]oned.Plan{}
+	var failures []error
+	for _, h := range hosts {
+		if h.machine.State != hoststate.Silent && !h.isOff() {
+			continue
+		}
+		plan, isRead := plans[h.Cluster]
+		if !isRead {
+			var err error
+			plan, err = r.Cloud.Plan(ctx, h.Cluster)
+			failures = append(failures, err)
+			plans[h.Cluster] = plan
+		}
+		involvesHost := func(move oned.PlannedMove) bool { return move.Host == h.ID || slices.Contains(h.VMs, move.VM) }
+		if (plan.IsRunning || h.isOff()) && slices.ContainsFunc(plan.Open, involvesHost) {
+			failures = append(failures, r.deletePlan(ctx, h))
+			plans[h.Cluster] = oned.Plan{}
+		}
+	}
+	return errors.Join(failures...)
+}
+
+func (r *Restarter) deletePlan(ctx context.Context, h *host) error {
+	if err := r.Cloud.DeletePlan(ctx, h.Cluster); err != nil {
+		return err
+	}
+	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	_, err := r.Cluster.Propose(ctx, core.AddEvent{
+		EventKind: core.EventRepair, Service: r.Service, Node: r.Node,
+		Reason: fmt.Sprintf("onecluster plandelete %d: the plan would have migrated VMs to or from %s, which does not respond", h.Cluster, h.machine.Name),
+	})
+	return err
+}
