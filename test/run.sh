@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs tests, and prints how long each part took. The Makefile calls it, and sets the flags of the compiler.
-#   run.sh                    what `make test` runs. With ALL=1 everything
+#   run.sh                    what `make test` runs. With ALL=1 everything, and with FRONTEND the cases api/*
 #   run.sh 'GLOB …'           only the lab cases that match
 #   run.sh --ci [PART…]       what CI runs, or some of its parts
 #   run.sh --others MINUTES [parts|namespaces|vm]
@@ -16,6 +16,7 @@ refuse() {
 }
 ci_parts='check bindings wording drivers sim vm lab'
 mode=${1:-${ALL:+--all}}
+[ -z "${KEEPONE_LAB_FRONTEND:-}" ] || mode=${mode:-api/*}
 sets=(--test)
 case $mode in
 '') sets=(--short) ;;

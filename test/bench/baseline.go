@@ -57,6 +57,9 @@ func inOwnLab(ctx context.Context, host *lab.Host, command string, b benchCase, 
 			return nil, err
 		}
 	}
+	if err := lab.PrepareRealFrontend(ctx, work); err != nil {
+		return nil, err
+	}
 	if b.prepare != nil {
 		if err := b.prepare(ctx, work); err != nil {
 			return nil, err
@@ -94,6 +97,7 @@ func benchLab(ctx context.Context, ns *lab.Namespaces, args []string) (benchCase
 	}
 	opts := benches[i].opts
 	opts.Nodes, opts.Log = benches[i].nodes, log
+	opts.Frontend = lab.FrontendFile()
 	l, err := lab.New(ctx, ns, opts)
 	return benches[i], runs, l, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/cloud"
 	"github.com/keepone-ha/keepone/test/harness/pcmk"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -43,6 +44,7 @@ type benchCase struct {
 	stockTotem string                                                             // of the stock stack's corosync; empty: Debian's defaults
 	stockOf    string                                                             // replaces stock, as in view
 	views      []view
+	isReal     bool                                         // it measures the OpenNebula of FRONTEND. With that variable no other case runs
 	prepare    func(ctx context.Context, work string) error // on the machine itself, before the lab; nil: nothing
 }
 
@@ -125,7 +127,7 @@ func bench(ctx context.Context, host *lab.Host, args []string) error {
 		return err
 	}
 	file := benchFile{Schema: 1, Commit: version.Commit, Cores: runtime.NumCPU()}
-	if *name != "" {
+	if *name != "" || lab.FrontendFile() != "" {
 		file = readBench(*to, file) // a single case keeps the results of the others
 	}
 	var errs []error
@@ -150,6 +152,9 @@ func chosen(name string) ([]benchCase, error) {
 		lines = lines[:0]
 		var found []benchCase
 		for _, b := range benches {
+			if b.isReal != (lab.FrontendFile() != "") {
+				continue
+			}
 			own := b.lines()
 			if slices.ContainsFunc(own, func(v view) bool { return match(v.name) }) {
 				found = append(found, b)
@@ -263,6 +268,9 @@ func (b benchCase) begin(ctx context.Context, l *lab.Lab) (run func(context.Cont
 		edits = append(edits, b.edit)
 	}
 	c, err := harness.Form(ctx, l, edits...)
+	if err == nil && b.isReal {
+		_, err = cloud.EstateOf(ctx, c)
+	}
 	if err == nil {
 		// A leader reads a late node's BMC early only if it has identified that BMC. By itself it does so within 30 s of its start.
 		// The check fails in the cases whose BMCs do not respond.

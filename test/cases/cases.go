@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/test/cases/adopt"
+	"github.com/keepone-ha/keepone/test/cases/api"
 	"github.com/keepone-ha/keepone/test/cases/converged"
 	"github.com/keepone-ha/keepone/test/cases/day"
 	"github.com/keepone-ha/keepone/test/cases/failover"
@@ -42,6 +43,7 @@ var scripts embed.FS
 func All() []lab.Case {
 	return slices.Concat(
 		adopt.Cases(),
+		api.Cases(),
 		converged.Cases(),
 		day.Cases(),
 		failover.Cases(),

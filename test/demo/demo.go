@@ -65,10 +65,8 @@ func demo(ctx context.Context, host *lab.Host, args []string) error {
 		return fmt.Errorf("make work folder: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
-	if *vms {
-		if err := lab.PrepareVMs(ctx, work); err != nil {
-			return err
-		}
+	if err := lab.PrepareFrontendAndGuests(ctx, work, *vms); err != nil {
+		return err
 	}
 	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: "demo-inside", Args: []string{*manager, strconv.Itoa(*nodes), strconv.FormatBool(*vms)}, Work: work, Keep: true}); err != nil {
 		return harness.KeepLogs(host, "demo", work, err)
@@ -108,7 +106,7 @@ func demoInside(ctx context.Context, ns *lab.Namespaces, args []string) error {
 		return fmt.Errorf("open log: %w", err)
 	}
 	defer func() { _ = log.Close() }()
-	l, err := lab.New(ctx, ns, lab.Options{Nodes: nodes, LogWriters: true, Log: log})
+	l, err := lab.New(ctx, ns, lab.Options{Nodes: nodes, LogWriters: true, Log: log, Frontend: lab.FrontendFile()})
 	if err != nil {
 		return err
 	}

@@ -78,6 +78,7 @@ var applets = []string{
 	"bin/sh", "bin/ls", "bin/cat", "bin/ip", "bin/ps", "bin/hostname", "bin/sleep", "bin/echo", "bin/kill", "bin/ping",
 	"bin/mount", "bin/umount", "bin/touch", "bin/rm", "bin/dd", "bin/true", "bin/false", "sbin/halt", "sbin/poweroff", "sbin/reboot",
 	"bin/tail", "bin/stat", "bin/sha256sum", "bin/mktemp", "bin/ln", "bin/mv", "bin/chmod", "bin/mkdir", "bin/rmdir",
+	"bin/tr", "bin/grep", "bin/sed", "bin/cut",
 }
 
 // Tarball writes a container directory as a tar file: config and rootfs/.

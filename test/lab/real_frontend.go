@@ -59,6 +59,14 @@ func PrepareRealFrontend(ctx context.Context, work string) error {
 	return assembleGuest(ctx, filepath.Join(work, filepath.Base(GuestImage)))
 }
 
+// PrepareFrontendAndGuests is PrepareRealFrontend. Without FRONTEND it prepares the stand-in's guests, if they are needed.
+func PrepareFrontendAndGuests(ctx context.Context, work string, needsGuests bool) error {
+	if FrontendFile() == "" && needsGuests {
+		return PrepareVMs(ctx, work)
+	}
+	return PrepareRealFrontend(ctx, work)
+}
+
 func oneadminKey(work string) string { return filepath.Join(work, "oneadmin-key") }
 
 // RealTarball writes the container of FRONTEND as it runs in the lab. It returns the size of the file.

@@ -51,7 +51,10 @@ func (s *storm) cloudUnhealthy(ctx context.Context) error {
 		return err
 	}
 	for _, g := range vms {
-		if g.State != cloud.VMActive || g.LCM != cloud.VMRunning {
+		if isOfTenant(g.Name) { // see judgeTenant
+			continue
+		}
+		if !g.Runs() {
 			return fmt.Errorf("virtual machine %d has the state %d and the LCM state %d", g.ID, g.State, g.LCM)
 		}
 		if err := s.writesAgain(g.ID); err != nil {
@@ -95,6 +98,9 @@ func (s *storm) judgeVMs(ctx context.Context, v *verdict) {
 		boots += len(s.VMLives(id))
 	}
 	s.tell.Say("%d virtual machines were restarted %d times", stormVMs, boots-stormVMs)
+	if s.tenant != nil {
+		s.judgeTenant(ctx, v)
+	}
 	if err := s.estate.NothingBroken(ctx); err != nil {
 		v.Broken = v.Broken || errors.Is(err, lab.ErrBroken)
 		v.Violations = append(v.Violations, err.Error())

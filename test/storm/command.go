@@ -26,6 +26,7 @@ func init() {
 type chaosOrders struct {
 	Lab      string // one of sites
 	Manager  string
+	Frontend string // see lab.Options
 	Seed     uint64
 	Duration time.Duration // no fault begins after it
 	Faults   int           // number of faults; 0: any
@@ -49,6 +50,7 @@ func chaosVerb(ctx context.Context, host *lab.Host, args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return fmt.Errorf("%w: %w", lab.ErrUsage, err)
 	}
+	o.Frontend = lab.FrontendFile()
 	if err := o.valid(); err != nil {
 		return err
 	}
@@ -72,8 +74,8 @@ func (o chaosOrders) run(ctx context.Context, host *lab.Host, file string) error
 		return fmt.Errorf("make work folder: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
-	if o.site().cloud {
-		if err := lab.PrepareVMs(ctx, work); err != nil {
+	if o.Frontend != "" || o.site().cloud {
+		if err := lab.PrepareFrontendAndGuests(ctx, work, o.site().cloud); err != nil {
 			return err
 		}
 	}
@@ -125,7 +127,9 @@ func chaosInside(ctx context.Context, ns *lab.Namespaces, args []string) error {
 	defer func() { _ = log.Close() }()
 	tell := harness.Narrator{Out: ns.Stdio.Out, Began: time.Now()}
 	tell.Say("chaos with seed %d: making 3 nodes (%s) with two links and an IPMI BMC each, and a Ceph cluster; %s orders the service", o.Seed, at.says, o.Manager)
-	l, err := lab.New(ctx, ns, at.options(log))
+	options := at.options(log)
+	options.Frontend = o.Frontend
+	l, err := lab.New(ctx, ns, options)
 	if err != nil {
 		return err
 	}

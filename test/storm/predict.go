@@ -125,7 +125,7 @@ func (s *storm) compare(ctx context.Context, f *forecast, struck time.Time) {
 		s.count(fmt.Sprintf("what-if on the time (%.1f s, really %.1f s)", predicted, waited), true, waited <= predicted+s.site.phasesSlack.Seconds())
 	}
 	for _, vm := range f.vms.VMs {
-		if vm.Host != f.lost.Name {
+		if vm.Host != f.lost.Name || isOfTenant(vm.Name) { // its user may stop it at any time
 			continue
 		}
 		runs := harness.Await(ctx, s.site.well+f.patience(), "a restart", func() error { return s.estate.AwaitVMs(ctx, []int{vm.ID}, f.lost) }) == nil

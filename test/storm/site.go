@@ -107,6 +107,8 @@ func (o chaosOrders) valid() error {
 	switch {
 	case !manager || !site || o.Duration <= 0:
 		return fmt.Errorf("%w: -lab is namespaces, cloud or vm, -manager is keepone or pacemaker, -duration above 0", lab.ErrUsage)
+	case o.Frontend != "" && o.Lab != "cloud":
+		return fmt.Errorf("%w: FRONTEND needs LAB=cloud, whose timeouts allow for a real OpenNebula", lab.ErrUsage)
 	case o.Lab != "namespaces" && o.Manager != "keepone":
 		return fmt.Errorf("%w: with -lab %s the manager is keepone", lab.ErrUsage, o.Lab)
 	}

@@ -25,6 +25,7 @@ type storm struct {
 
 	plan   *planner
 	users  *lab.Users
+	tenant *tenant // nil with the stand-in
 	began  time.Time
 	epoch  uint64 // at the start
 	faults int
@@ -61,6 +62,10 @@ func newStorm(o chaosOrders, formed subject, tell harness.Narrator, work string)
 func (s *storm) rage(ctx context.Context) (verdict, error) {
 	s.users = s.Users(ctx, s.Address, s.site.users)
 	defer s.users.Stop()
+	if s.HasRealFrontend() {
+		s.tenant = s.startTenant(ctx)
+		defer s.tenant.stop()
+	}
 	s.began = time.Now()
 	holder, epoch, err := s.Holder(ctx, s.AnyUp())
 	if err != nil {

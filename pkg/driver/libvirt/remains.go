@@ -89,9 +89,11 @@ func (r *Remains) add(lines []string, subjects []Subject) {
 		vm := parseVMRemains(marked(lines, fmt.Sprintf("vm %d ", s.VM)))
 		isNamedIn := s.Matcher()
 		for _, session := range sessions {
-			if slices.ContainsFunc(session.commands, isNamedIn) {
-				vm.Work = programOf(session.commands[len(session.commands)-1])
-				vm.WorkAge = session.age
+			for _, command := range session.commands {
+				if isNamedIn(command) {
+					vm.Work = programOf(command)
+					vm.WorkAge = session.age
+				}
 			}
 		}
 		r.VMs[s.VM] = vm

@@ -83,7 +83,7 @@ func (h Harm) String() string {
 
 // HarmOf counts the nodes that are powered off or reset during a disturbance, and whether the front-end loses its process.
 func HarmOf(ctx context.Context, nodes []*lab.Node, holder *lab.Node, disturb func() error) (Harm, error) {
-	const frontEnd = "^/usr/bin/" + lab.FrontendProgram + "$"
+	const frontEnd = "^/usr/bin/(" + lab.FrontendProgram + "|oned -f)$"
 	before := identifyProcess(ctx, holder, frontEnd)
 	if before == "" {
 		return Harm{}, fmt.Errorf("%s has no process of the front-end", holder.Name)

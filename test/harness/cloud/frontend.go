@@ -47,6 +47,7 @@ type Cloud struct {
 // Guest is a virtual machine as OpenNebula reports it.
 type VM struct {
 	ID    int    `xml:"ID"`
+	Name  string `xml:"NAME"`
 	State int    `xml:"STATE"`
 	LCM   int    `xml:"LCM_STATE"`
 	Lock  int    `xml:"LOCK>LOCKED"`
@@ -115,7 +116,12 @@ func (o *Cloud) Allocate(ctx context.Context, kind string, args ...any) (int, er
 func (o *Cloud) HostID(n *lab.Node) int { return o.site.firstHost + n.Index - 1 }
 
 // VMTemplate returns the template of a guest with some more lines.
-func (o *Cloud) VMTemplate(lines string) string { return lines + "\nNAME = guest\n" + o.site.guest }
+func (o *Cloud) VMTemplate(lines string) string {
+	if !strings.Contains(lines, "NAME = ") {
+		lines += "\nNAME = guest"
+	}
+	return lines + "\n" + o.site.guest
+}
 
 // standInDatastore is the stand-in's system datastore on Ceph.
 const standInDatastore = 100

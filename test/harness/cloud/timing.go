@@ -89,10 +89,15 @@ func staysOn(ctx context.Context, n *lab.Node, long time.Duration) error {
 
 // TimeSecondStarts returns when the first and the last of some VMs were started for the second time.
 func (s *Estate) TimeSecondStarts(ctx context.Context, ids []int) (first, last time.Time, err error) {
+	return s.TimeSecondStartsWithin(ctx, ids, RestartLimit)
+}
+
+// TimeSecondStartsWithin is TimeSecondStarts with another timeout.
+func (s *Estate) TimeSecondStartsWithin(ctx context.Context, ids []int, bound time.Duration) (first, last time.Time, err error) {
 	began := time.Now()
 	for left := slices.Clone(ids); len(left) > 0; {
-		if time.Since(began) > RestartLimit {
-			return first, last, fmt.Errorf("the virtual machines %v were not started again within %v", left, RestartLimit)
+		if time.Since(began) > bound {
+			return first, last, fmt.Errorf("the virtual machines %v were not started again within %v", left, bound)
 		}
 		if err := harness.Pass(ctx, 20*time.Millisecond); err != nil {
 			return first, last, err

@@ -146,6 +146,11 @@ func Form(ctx context.Context, l *lab.Lab, k Setup) (*Managed, error) {
 	if err := l.AwaitPacemaker(ctx, harness.FormLimit); err != nil {
 		return nil, err
 	}
+	if l.HasRealFrontend() {
+		if err := m.AwaitFirstStart(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return m, m.AwaitManaged(ctx, harness.FormLimit)
 }
 

@@ -45,6 +45,9 @@ func (g *storedVM) templates() string {
 	if g.Template.get("LAB_NFS") != "" {
 		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>FILE</DISK_TYPE><TM_MAD>shared</TM_MAD><TYPE>FILE</TYPE></DISK>", g.disks())
 	}
+	for _, d := range g.Devices {
+		devices += d.xml()
+	}
 	devices += g.osXML()
 	if g.Template.get("PCI") != "" {
 		devices += "<PCI><DEVICE>0aa9</DEVICE></PCI>"
@@ -114,7 +117,11 @@ func (c *cloud) migrateVM(call methodCall) (any, error) {
 	case !h.HasCapacity, used+g.memory() > all:
 		return nil, refusal{codeAction, g.ID, "Not enough memory"}
 	}
-	c.place(g, h, g.here().Datastore)
+	if isLive := call.flag(3); isLive && g.LCM == lcmRunning {
+		c.placeLive(g, h)
+	} else {
+		c.place(g, h, g.here().Datastore)
+	}
 	return g.ID, nil
 }
 
@@ -150,9 +157,6 @@ func (c *cloud) recoverForced(g *storedVM, how int) {
 	const shutdownPoweroff, failure = 18, 0
 	switch {
 	case g.LCM == lcmRunning:
-	case g.LCM == lcmMigrate && how == failure:
-		g.Places = append(g.Places, g.Places[len(g.Places)-2])
-		c.setVM(g, lcmRunning)
 	case slices.Contains(endOff, g.LCM) && (g.LCM != shutdownPoweroff || how != failure):
 		c.setVM(g, lcmInit)
 	default:

@@ -21,12 +21,14 @@ type cloud struct {
 	ask  func(ctx context.Context, host, order string) ([]int, error) // reachHost
 	busy func(time.Duration)                                          // useProcessor
 
-	mu    sync.Mutex
-	hosts []*host
-	vms   []*storedVM
-	hooks []*hook
-	crowd crowd
-	queue []*action // of the drivers for virtual machines, in the order of their arrival
+	mu        sync.Mutex
+	hosts     []*host
+	vms       []*storedVM
+	hooks     []*hook
+	jobs      []*backupJob
+	documents []*document
+	crowd     crowd
+	queue     []*action // of the drivers for virtual machines, in the order of their arrival
 }
 
 // monitorInterval is far below OpenNebula's, so that tests are short. Hooks know it as
@@ -36,10 +38,12 @@ const monitorInterval = time.Second
 // openCloud continues with what an earlier front-end has stored. The caller must call close.
 func openCloud(ctx context.Context, db *records, log string) (*cloud, error) {
 	c := &cloud{db: db, log: log, ask: reachHost, busy: useProcessor}
-	var errs [3]error
+	var errs [5]error
 	c.hosts, errs[0] = load[host](db, "host")
 	c.vms, errs[1] = load[storedVM](db, "guest")
 	c.hooks, errs[2] = load[hook](db, "hook")
+	c.jobs, errs[3] = load[backupJob](db, "job")
+	c.documents, errs[4] = load[document](db, "document")
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, err
 	}
@@ -70,6 +74,7 @@ func (c *cloud) run() {
 		c.mu.Lock()
 		c.monitorHosts()
 		c.placeVMs()
+		c.continueJobs()
 		c.mu.Unlock()
 	}
 }

@@ -32,7 +32,7 @@ const (
 	setLock = 37
 )
 
-// Orders without an argument. The others are "prolog ID", "start ID OPTION…" and "stop ID".
+// Orders without an argument. The others are those of act.
 const (
 	orderList = "list"
 	// The monitoring agent of a host runs from orderStartAgent until orderStopAgent, or until the host stops.
@@ -148,24 +148,7 @@ func (h *kvmHost) obey(words []string) string {
 	}
 	running := vmsHere()
 	if len(words) >= 2 {
-		id, err := strconv.Atoi(words[1])
-		if err != nil {
-			return "error " + err.Error()
-		}
-		pid, runs := running[id]
-		switch {
-		case words[0] == "start" && runs:
-			return "error the domain is active already"
-		case words[0] == "start":
-			err = h.start(words[1], words[2:])
-		case words[0] == "prolog":
-			err = copyKernel(words[1])
-		case words[0] == "stop" && runs && hasRealVMs():
-			err = runVirsh("destroy", "one-"+words[1])
-		case words[0] == "stop" && runs:
-			err = stopVM(words[1], pid)
-		}
-		if err != nil {
+		if err := h.act(words[0], words[1], words[2:]); err != nil {
 			return "error " + strings.ReplaceAll(err.Error(), "\n", " ")
 		}
 		running = vmsHere()
@@ -175,6 +158,49 @@ func (h *kvmHost) obey(words []string) string {
 		answer += " " + strconv.Itoa(id)
 	}
 	return answer
+}
+
+// act carries out an order about a guest.
+func (h *kvmHost) act(verb, id string, args []string) error {
+	number, err := strconv.Atoi(id)
+	if err != nil {
+		return err
+	}
+	if verb == "mkdir" {
+		return os.MkdirAll(vmDirectory(id), 0o755)
+	}
+	if err := awaitRelease(verb, id); err != nil {
+		return err
+	}
+	switch pid, runs := vmsHere()[number]; {
+	case verb == "start" && runs:
+		return errors.New("the domain is active already")
+	case verb == "start":
+		return errors.Join(os.MkdirAll(vmDirectory(id), 0o755), h.start(id, args))
+	case verb == "prolog":
+		return copyKernel(id)
+	case verb == "read", verb == "stop" && !runs:
+		return nil
+	case verb == "move" && len(args) == 1:
+		return moveDirectory(id, args[0])
+	case !runs:
+		return errors.New("the domain does not exist")
+	case verb == "stop":
+		return stop(id, pid)
+	case verb == "attach" && len(args) == 1:
+		return attachDevice(id, args[0])
+	case verb == "migrate" && len(args) > 0:
+		return h.migrate(id, pid, args[0], args[1:])
+	}
+	return fmt.Errorf("unknown order %q", verb)
+}
+
+func stop(id string, pid int) error {
+	_ = os.Remove(devicesFile(id)) // most guests have none
+	if hasRealVMs() {
+		return runVirsh("destroy", "one-"+id)
+	}
+	return stopVM(id, pid)
 }
 
 // vmsHere returns the processes of the guests on this node.

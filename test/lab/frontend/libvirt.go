@@ -31,7 +31,7 @@ func installVirsh() error {
 
 var domainName = regexp.MustCompile(`one-([0-9]+)`)
 
-// virsh answers `list --name`, any number of `dumpxml`, `shutdown` and `destroy`, about the guests that running has.
+// virsh answers `list --name`, `domstate`, `domjobinfo`, any number of `dumpxml`, `shutdown` and `destroy`, about the guests that running has.
 func virsh(command string, running []int, out io.Writer) error {
 	var asked []int
 	for _, match := range domainName.FindAllStringSubmatch(command, -1) {
@@ -50,9 +50,13 @@ func virsh(command string, running []int, out io.Writer) error {
 		for _, id := range running {
 			fmt.Fprintf(out, "one-%d\n", id)
 		}
+	case strings.Contains(command, "domstate"):
+		fmt.Fprintln(out, "running")
+	case strings.Contains(command, "domjobinfo"):
+		fmt.Fprintln(out, "Job type:         None")
 	case strings.Contains(command, "dumpxml"):
 		for _, id := range asked {
-			fmt.Fprintf(out, "<domain type='kvm' id='%d'>\n  <name>one-%d</name>\n</domain>\n\n", id+1, id)
+			fmt.Fprintf(out, "<domain type='kvm' id='%d'>\n  <name>one-%d</name>\n%s</domain>\n\n", id+1, id, devicesXML(id))
 		}
 	case (strings.Contains(command, "shutdown") || strings.Contains(command, "destroy")) && len(asked) == 1:
 		return stopVM(strconv.Itoa(asked[0]), vmsHere()[asked[0]])

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 )
 
@@ -29,7 +30,7 @@ func serve(ctx context.Context, dir string) error {
 	if err != nil {
 		return fmt.Errorf("listen for records: %w", err)
 	}
-	calls, err := net.Listen("tcp", ":2633")
+	calls, err := net.Listen("tcp", listenAddress()+":2633")
 	if err != nil {
 		return errors.Join(fmt.Errorf("listen for calls: %w", err), records.Close())
 	}
@@ -88,4 +89,15 @@ func ignoreClosed(err error) error {
 		return nil
 	}
 	return err
+}
+
+var listenSetting = regexp.MustCompile(`(?m)^LISTEN_ADDRESS *= *"(.*)"`)
+
+// listenAddress returns LISTEN_ADDRESS of oned.conf, or "" for all addresses.
+func listenAddress() string {
+	conf, _ := os.ReadFile("/etc/one/oned.conf") // the small container has none
+	if match := listenSetting.FindSubmatch(conf); match != nil {
+		return string(match[1])
+	}
+	return ""
 }

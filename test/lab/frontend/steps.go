@@ -19,7 +19,7 @@ type step struct {
 var steps = map[int]step{
 	lcmProlog:           {prolog, lcmBoot, lcmPrologFailure},
 	lcmPrologPoweroff:   {moveDisks, lcmInit, lcmPrologPoweroffFailed},
-	lcmPrologMigrate:    {moveDisks, lcmBootMigrate, lcmPrologMigrateFailure},
+	lcmPrologMigrate:    {moveFromSource, lcmBootMigrate, lcmPrologMigrateFailure},
 	lcmPrologUnknown:    {moveDisks, lcmBoot, lcmPrologUnknownFailure},
 	lcmBoot:             {start, lcmRunning, lcmBootFailure},
 	lcmBootMigrate:      {start, lcmRunning, lcmBootMigrateFailure},
@@ -29,6 +29,11 @@ var steps = map[int]step{
 	lcmShutdown:         {shutDown, lcmEpilog, lcmRunning},
 	lcmEpilog:           {copyDisks, lcmDone, lcmEpilogFailure},
 	lcmSaveMigrate:      {save, lcmPrologMigrate, lcmRunning},
+	lcmMigrate:          {migrateLive, lcmRunning, lcmRunning},
+	lcmHotplug:          {attach, lcmRunning, lcmRunning},
+	lcmHotplugNIC:       {attach, lcmRunning, lcmRunning},
+	lcmDiskSnapshot:     {readDisks, lcmRunning, lcmRunning},
+	lcmBackup:           {readDisks, lcmRunning, lcmRunning},
 }
 
 // prolog is the only step that copies a kernel from the files datastore.
@@ -94,10 +99,24 @@ func save(c *cloud, g storedVM) error {
 	return c.drive(g.Places[len(g.Places)-2].Host, fmt.Sprintf("stop %d", g.ID))
 }
 
+// moveFromSource needs both hosts.
+func moveFromSource(c *cloud, g storedVM) error {
+	if err := moveDisks(c, g); err != nil {
+		return err
+	}
+	return c.drive(g.Places[len(g.Places)-2].Host, fmt.Sprintf("move %d %s", g.ID, g.here().Name))
+}
+
+func migrateLive(c *cloud, g storedVM) error {
+	words := append([]string{"migrate", strconv.Itoa(g.ID), g.here().Name}, g.bootOptions()...)
+	return c.drive(g.Places[len(g.Places)-2].Host, strings.Join(words, " "))
+}
+
 // carryOut does the step of the guest's state. It needs c.mu.
 func (c *cloud) carryOut(g *storedVM) {
 	copied, turn := *g, g.turn
 	copied.Places = slices.Clone(g.Places)
+	copied.Devices = slices.Clone(g.Devices)
 	c.work.Go(func() {
 		err := steps[copied.LCM].do(c, copied)
 		c.mu.Lock()
@@ -113,6 +132,7 @@ func (c *cloud) carryOut(g *storedVM) {
 func (c *cloud) endStep(g *storedVM, err error) {
 	was := steps[g.LCM]
 	if err == nil {
+		c.endChange(g, true)
 		c.setVM(g, was.done)
 		return
 	}
@@ -120,7 +140,8 @@ func (c *cloud) endStep(g *storedVM, err error) {
 	if errors.Is(err, errNoResponse) {
 		return
 	}
-	if g.LCM == lcmSaveMigrate { // still on the host that it was to leave
+	c.endChange(g, false)
+	if g.LCM == lcmSaveMigrate || g.LCM == lcmMigrate { // still on the host that it was to leave
 		g.Places = append(g.Places, g.Places[len(g.Places)-2])
 	}
 	c.setVM(g, was.failed)
@@ -145,6 +166,16 @@ func (c *cloud) place(g *storedVM, h *host, datastore int) {
 	g.Places = append(g.Places, next)
 	h.quietSince = time.Now() // its list of guests has changed, see storeHost
 	c.setVM(g, lcm)
+}
+
+// placeLive begins the live migration of a guest. It needs c.mu.
+func (c *cloud) placeLive(g *storedVM, h *host) {
+	now := time.Now().Unix()
+	g.here().RunEnd, g.here().Action = now, actionLiveMigrate
+	g.Resched = false
+	g.Places = append(g.Places, place{Host: h.ID, Name: h.Name, Datastore: g.here().Datastore, Start: now})
+	h.quietSince = time.Now()
+	c.setVM(g, lcmMigrate)
 }
 
 // target returns the host to which a call sends a guest. It needs c.mu.
@@ -295,6 +326,7 @@ func (c *cloud) recover(g *storedVM, how int) {
 	case how == 2:
 		c.setVM(g, passing)
 	case how == 1:
+		c.endChange(g, true)
 		c.setVM(g, s.done)
 	case !failed:
 		c.endStep(g, errors.New("ended by an operator"))

@@ -31,9 +31,11 @@ const (
 	lcmEpilog               = 11
 	lcmShutdown             = 12
 	lcmUnknown              = 16
+	lcmHotplug              = 17
 	lcmShutdownPoweroff     = 18
 	lcmBootUnknown          = 19
 	lcmBootPoweroff         = 20
+	lcmHotplugNIC           = 25
 	lcmBootMigrate          = 35
 	lcmBootFailure          = 36
 	lcmBootMigrateFailure   = 37
@@ -42,8 +44,10 @@ const (
 	lcmEpilogFailure        = 40
 	lcmPrologPoweroff       = 43
 	lcmPrologPoweroffFailed = 44
+	lcmDiskSnapshot         = 57
 	lcmPrologUnknown        = 60
 	lcmPrologUnknownFailure = 61
+	lcmBackup               = 69
 )
 
 // storedVM is a virtual machine.
@@ -56,8 +60,9 @@ type storedVM struct {
 	Places   []place       // its history: the last one has its host
 	Copy     time.Duration // how long its disks take to copy before it boots
 	Template template      // as it was allocated
-	Lock     int           // level; 0: none
-	Unnamed  bool          // a report without DEPLOY_ID has erased its name in libvirt
+	Devices  []device
+	Lock     int  // level; 0: none
+	Unnamed  bool // a report without DEPLOY_ID has erased its name in libvirt
 
 	forced  bool      // by a test: monitoring leaves it alone until its next change
 	changed time.Time // of its state
@@ -78,6 +83,7 @@ type place struct {
 // What can end a record.
 const (
 	actionMigrate      = 1
+	actionLiveMigrate  = 2
 	actionRecreate     = 14
 	actionPoweroff     = 19
 	actionPoweroffHard = 20
@@ -244,6 +250,7 @@ func (c *cloud) setVM(g *storedVM, lcm int) {
 		g.Unnamed = false
 	case lcmRunning:
 		g.here().RunEnd, g.here().Action = 0, 0
+		g.here().Run = cmp.Or(g.here().Run, now) // after a live migration
 	}
 	c.storeVM(g)
 	if _, passing := steps[lcm]; passing {

@@ -1,0 +1,68 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/cloud"
+)
+
+// asOneadmin runs a script in the front-end.
+func asOneadmin(ctx context.Context, c *harness.Cluster, script string) error {
+	holder, _, err := c.Holder(ctx, c.AnyUp())
+	if err != nil {
+		return err
+	}
+	_, err = c.Keepone(ctx, holder, "service", "shell", harness.Service, "--", "runuser", "-l", "oneadmin", "-c", script)
+	return err
+}
+
+// isBeforeVersion7 reports whether the front-end is OpenNebula 6.
+func isBeforeVersion7(ctx context.Context, s *cloud.Estate) (bool, error) {
+	version, err := s.Oned(ctx, "one.system.version")
+	return strings.HasPrefix(version, "6."), err
+}
+
+// deployService starts a service of OneFlow whose second VM waits for the first one.
+func (in *interruption) deployService(ctx context.Context) error {
+	name := fmt.Sprint("shop-", in.rounds)
+	template, err := in.Allocate(ctx, "template", in.VMTemplate(fmt.Sprintf("NAME = %s\nSCHED_REQUIREMENTS = \"ID = %d\"", name, in.HostID(in.hosts[1]))))
+	if err != nil {
+		return err
+	}
+	role := fmt.Sprintf(`"cardinality": 1, "type": "vm", "template_id": %d`, template)
+	if isOld, err := isBeforeVersion7(ctx, in.Estate); err != nil {
+		return err
+	} else if isOld {
+		role = fmt.Sprintf(`"cardinality": 1, "vm_template": %d`, template)
+	}
+	service := fmt.Sprintf(`{"name": %q, "deployment": "straight", "roles": [{"name": "db", %s}, {"name": "web", "parents": ["db"], %[2]s}]}`, name, role)
+	return asOneadmin(ctx, in.Cluster, fmt.Sprintf("echo '%s' >flow.json && oneflow-template create flow.json && oneflow-template instantiate %s", service, name))
+}
+
+// expectServicesRun returns an error unless each service of OneFlow is in the state RUNNING.
+func (in *interruption) expectServicesRun(ctx context.Context) error {
+	const serviceType, running = 100, 2
+	var pool struct {
+		Bodies []string `xml:"DOCUMENT>TEMPLATE>BODY"`
+	}
+	if err := in.Read(ctx, &pool, "one.documentpool.info", -2, -1, -1, serviceType); err != nil {
+		return err
+	}
+	for _, body := range pool.Bodies {
+		var service struct {
+			Name  string
+			State int
+		}
+		if err := json.Unmarshal([]byte(body), &service); err != nil {
+			return err
+		}
+		if service.State != running {
+			return fmt.Errorf("the service %s has the state %d", service.Name, service.State)
+		}
+	}
+	return nil
+}
