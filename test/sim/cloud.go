@@ -1,21 +1,23 @@
 package sim
 
 import (
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 // With the setting `guests`, service one is an OpenNebula and every machine is one of its KVM hosts. The product's
 // own code restarts the VMs, and compares them with the database after a rollback.
 //
-//	cloud.go             the database, and the front-end that uses it
-//	cloud_lifecycle.go   the states of a VM
+// Package onedtest has the database and the states of a VM. The rest is here:
+//
+//	cloud.go             the front-end, and snapshots of its database
+//	cloud_lifecycle.go   what the commands of oned do on the machines
 //	cloud_drivers.go     the drivers, and their SSH connections
 //	cloud_deployments.go the starts that have reached their host
 //	cloud_gate.go        what keeps the drivers from the hosts after a rollback
@@ -32,6 +34,7 @@ import (
 // cloud is the OpenNebula in service one, with its hosts and VMs.
 type cloud struct {
 	w     *World
+	db    *onedtest.Cloud
 	hosts []*cloudHost // by the ID of their machine
 	vms   []*simVM
 	disks map[string]*vmDisk
@@ -47,7 +50,7 @@ type cloud struct {
 // cloudHost is a KVM host.
 type cloudHost struct {
 	heartbeats uint64 // that the guard of a standalone host has sent
-	hostRecord
+	onedtest.Host
 	agentState
 	hostFence
 	n            *node
@@ -62,23 +65,6 @@ type cloudHost struct {
 	initByRollback bool
 }
 
-// hostRecord is what the database contains about a host.
-type hostRecord struct {
-	state      oned.HostState
-	noCapacity bool              // it was set offline, and has not reported its size since
-	marks      map[string]string // keepone's attributes in its template
-}
-
-// keepone's attributes in the template of a host.
-const (
-	markLost         = "KEEPONE_LOST"
-	markDrained      = "KEEPONE_DRAINED"
-	markHeld         = "KEEPONE_HELD"
-	markAgentRestart = "KEEPONE_AGENT_RESTART"
-)
-
-func (h *cloudHost) hasMark(name string) bool { return h.marks[name] != "" }
-
 const vmMemory = 1 << 20 // KiB
 
 // newCloud gives each machine its VMs. It returns nil for a cluster without any.
@@ -87,24 +73,27 @@ func newCloud(w *World) *cloud {
 		return nil
 	}
 	c := &cloud{w: w, disks: map[string]*vmDisk{}}
+	c.db = &onedtest.Cloud{World: surroundings{c}, Observer: surroundings{c}, Site: simulatedSite}
 	for _, n := range w.machines() {
-		h := &cloudHost{n: n}
-		h.state, h.marks = oned.HostMonitored, map[string]string{}
+		h := &cloudHost{n: n, Host: onedtest.NewHost(n.id, string(n.name))}
+		h.Memory = int64(3*w.shape.Guests) * vmMemory // room for three times the VMs that it starts with
 		h.agent, h.vmsDue = n.life, vmsPeriod
 		c.hosts = append(c.hosts, h)
 		if n.witness {
 			continue
 		}
+		c.db.Hosts = append(c.db.Hosts, &h.Host)
 		for range w.shape.Guests {
-			g := &simVM{id: len(c.vms), vmHabits: habitsOf(w.shape, len(c.vms))}
-			disk := imageName(g.id)
-			g.d.Needs.Memory = vmMemory
-			if w.shape.Seed != 0 && g.id%4 == 3 {
-				g.d.Needs.Priority = -1 // it is shut down on battery
+			g := &simVM{VM: onedtest.VM{ID: len(c.vms)}, vmHabits: habitsOf(w.shape, len(c.vms))}
+			disk := imageName(g.ID)
+			g.Needs.Memory = vmMemory
+			if w.shape.Seed != 0 && g.ID%4 == 3 {
+				g.Needs.Priority = -1 // it is shut down on battery
 			}
 			g.setDisks([]string{disk})
 			c.disks[disk] = &vmDisk{}
 			c.vms = append(c.vms, g)
+			c.db.VMs = append(c.db.VMs, &g.VM)
 			c.put(g, n)
 		}
 	}
@@ -167,33 +156,16 @@ func (c *cloud) reaches(n *node) bool {
 }
 
 // hostOf returns the host that the database has for a VM.
-func (c *cloud) hostOf(g *simVM) *cloudHost { return c.hosts[g.last().HostID] }
-
-// offer gives each host room for three times the VMs that it starts with.
-func (c *cloud) offer(h *cloudHost) oned.Offer {
-	offer := oned.Offer{Host: oned.Host{ID: h.n.id, Name: string(h.n.name), State: h.state}, Driver: "kvm", Lost: h.hasMark(markLost), Heard: h.dataAt}
-	offer.Held = h.hasMark(markHeld)
-	offer.RestartsAgent = h.hasMark(markAgentRestart)
-	for _, g := range c.vms {
-		if g.d.State != oned.StateDone && g.last().HostID == h.n.id {
-			offer.VMs = append(offer.VMs, g.id)
-		}
-	}
-	offer.Free.Memory = -int64(len(offer.VMs)) * vmMemory
-	if !h.noCapacity {
-		offer.Free.Memory += int64(3*c.w.shape.Guests) * vmMemory
-	}
-	return offer
-}
+func (c *cloud) hostOf(g *simVM) *cloudHost { return c.hosts[g.Current().HostID] }
 
 // takesVMs reports whether a new VM could start on a host now.
 func (c *cloud) takesVMs(h *cloudHost) bool {
-	return !h.n.witness && h.state == oned.HostMonitored && c.reaches(h.n) && c.offer(h).Free.Memory >= vmMemory
+	return !h.n.witness && c.db.Takes(&h.Host, c.db.VMs[0]) // all VMs have the same size
 }
 
 // database is OpenNebula's database in a snapshot of the front-end's volume.
 type database struct {
-	hosts []hostRecord
+	hosts []onedtest.HostRecord
 	vms   []oned.Details
 }
 
@@ -204,10 +176,10 @@ func (c *cloud) dump() *database {
 	}
 	db := &database{}
 	for _, h := range c.hosts {
-		db.hosts = append(db.hosts, h.clone())
+		db.hosts = append(db.hosts, h.Clone())
 	}
 	for _, g := range c.vms {
-		db.vms = append(db.vms, cloneDetails(g.d))
+		db.vms = append(db.vms, cloneDetails(g.Details))
 	}
 	return db
 }
@@ -218,27 +190,22 @@ func (c *cloud) restore(db *database) {
 		return
 	}
 	for i, h := range c.hosts {
-		h.hostRecord = db.hosts[i].clone()
-		h.initByRollback = h.state == oned.HostInit || h.noCapacity
+		h.HostRecord = db.hosts[i].Clone()
+		h.initByRollback = h.State == oned.HostInit || h.NoCapacity
 	}
 	removedLocks, _ := opennebula.UnlockedVMs.Get(c.w.raft.newest(), string(service(0)))
 	for i, g := range c.vms {
-		g.d = cloneDetails(db.vms[i])
-		g.turn++
+		g.Details = cloneDetails(db.vms[i])
+		g.Turn++
 		// A lock that keepone has removed for a command is still the user's wish.
-		if _, isRemoved := removedLocks.Value[g.id]; !isRemoved || g.d.Lock != oned.Unlocked {
-			g.lock = g.d.Lock
+		if _, isRemoved := removedLocks.Value[g.ID]; !isRemoved || g.Lock != oned.Unlocked {
+			g.lock = g.Lock
 		}
 		g.byHand = afterRollback
 		for _, p := range g.copies {
 			p.predatesRollback = true
 		}
 	}
-}
-
-func (r hostRecord) clone() hostRecord {
-	r.marks = maps.Clone(r.marks)
-	return r
 }
 
 func cloneDetails(d oned.Details) oned.Details {

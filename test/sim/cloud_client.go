@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 )
 
 // onedOf implements restart.Cloud for the daemon of one node. Unlike those of xmlrpc.go its calls take time, so a
@@ -47,7 +48,7 @@ func (o onedOf) Offers(ctx context.Context) (all []oned.Offer, err error) {
 	err = o.run(ctx, func() {
 		for _, h := range o.c.hosts {
 			if !h.n.witness {
-				all = append(all, o.c.offer(h))
+				all = append(all, o.c.db.Offer(&h.Host))
 			}
 		}
 	})
@@ -62,12 +63,12 @@ func (o onedOf) VMSet(ctx context.Context, ids []int) ([]oned.VM, error) {
 func (o onedOf) VMs(ctx context.Context) (all []oned.VM, err error) {
 	err = o.run(ctx, func() {
 		for _, g := range o.c.vms {
-			if g.d.State == oned.StateDone {
+			if g.State == oned.StateDone {
 				continue
 			}
 			all = append(all, oned.VM{
-				ID: g.id, Name: g.name(), State: g.d.State, LCM: g.d.LCM, Resched: g.d.Resched, Lock: g.d.Lock,
-				Host: g.last().Host, HostID: g.last().HostID, Action: g.last().Action,
+				ID: g.ID, Name: g.Name(), State: g.State, LCM: g.LCM, Resched: g.Resched, Lock: g.Lock,
+				Host: g.Current().Host, HostID: g.Current().HostID, Action: g.Current().Action,
 			})
 		}
 	})
@@ -76,7 +77,7 @@ func (o onedOf) VMs(ctx context.Context) (all []oned.VM, err error) {
 
 func (o onedOf) Details(ctx context.Context, vm int) (d oned.Details, err error) {
 	err = o.run(ctx, func() {
-		d = cloneDetails(o.c.vms[vm].d)
+		d = cloneDetails(o.c.vms[vm].Details)
 		d.Needs.WritesOutsideCeph = o.c.vms[vm].writesOutsideCeph
 	})
 	return d, err
@@ -91,19 +92,19 @@ func (o onedOf) GroupRules(ctx context.Context) (map[int]oned.Rules, error) {
 }
 
 func (o onedOf) SetHost(ctx context.Context, host int, status oned.HostStatus) error {
-	return o.run(ctx, func() { o.c.setHost(o.c.hosts[host], status) })
+	return o.run(ctx, func() { o.c.db.SetHost(o.c.db.Host(host), status) })
 }
 
 func (o onedOf) MarkLost(ctx context.Context, host int, lost bool) error {
-	return o.setMark(ctx, host, markLost, lost)
+	return o.setMark(ctx, host, onedtest.MarkLost, lost)
 }
 
 func (o onedOf) MarkAgentRestart(ctx context.Context, host int, restarts bool) error {
-	return o.setMark(ctx, host, markAgentRestart, restarts)
+	return o.setMark(ctx, host, onedtest.MarkAgentRestart, restarts)
 }
 
 func (o onedOf) MarkDrained(ctx context.Context, host int, drained bool) error {
-	return o.setMark(ctx, host, markDrained, drained)
+	return o.setMark(ctx, host, onedtest.MarkDrained, drained)
 }
 
 func (o onedOf) setMark(ctx context.Context, host int, name string, set bool) error {
@@ -111,18 +112,18 @@ func (o onedOf) setMark(ctx context.Context, host int, name string, set bool) er
 	if set {
 		value = "yes"
 	}
-	return o.run(ctx, func() { o.c.mark(o.c.hosts[host], name, value) })
+	return o.run(ctx, func() { o.c.db.Mark(o.c.db.Host(host), name, value) })
 }
 
 // ReportLost has no effect for a host that is offline, because monitord drops its messages.
 func (o onedOf) ReportLost(ctx context.Context, host int, others []int) error {
 	return o.run(ctx, func() {
-		if o.c.hosts[host].state == oned.HostOffline {
+		if o.c.hosts[host].State == oned.HostOffline {
 			return
 		}
 		for _, g := range o.c.vms {
-			if g.last().HostID == host && g.d.LCM == oned.LCMRunning && !slices.Contains(others, g.id) {
-				g.set(oned.LCMUnknown)
+			if g.Current().HostID == host && g.LCM == oned.LCMRunning && !slices.Contains(others, g.ID) {
+				g.Set(oned.LCMUnknown)
 			}
 		}
 	})
@@ -131,8 +132,8 @@ func (o onedOf) ReportLost(ctx context.Context, host int, others []int) error {
 func (o onedOf) ReportDown(ctx context.Context, host int, vms map[int]string) error {
 	var others []int
 	for _, g := range o.c.vms {
-		if _, isReported := vms[g.id]; !isReported {
-			others = append(others, g.id)
+		if _, isReported := vms[g.ID]; !isReported {
+			others = append(others, g.ID)
 		}
 	}
 	return o.ReportLost(ctx, host, others)
@@ -141,31 +142,31 @@ func (o onedOf) ReportDown(ctx context.Context, host int, vms map[int]string) er
 func (o onedOf) ReportRunning(ctx context.Context, host, vm int, _ string) error {
 	return o.run(ctx, func() {
 		g := o.c.vms[vm]
-		if g.last().HostID == host && o.c.hosts[host].state != oned.HostOffline {
-			o.c.reported(g, true)
+		if g.Current().HostID == host && o.c.hosts[host].State != oned.HostOffline {
+			o.c.db.Reported(&g.VM, true)
 		}
 	})
 }
 
 func (o onedOf) Migrate(ctx context.Context, vm, host int) error {
-	return o.call(ctx, func() error { return o.c.migrate(o.c.vms[vm], o.c.hosts[host]) })
+	return o.call(ctx, func() error { return o.c.db.Migrate(o.c.db.VM(vm), o.c.db.Host(host), false) })
 }
 
 func (o onedOf) Recover(ctx context.Context, vm int, how oned.Recovery) error {
-	return o.call(ctx, func() error { return o.c.recoverVM(o.c.vms[vm], how) })
+	return o.call(ctx, func() error { return o.c.db.Recover(o.c.db.VM(vm), how) })
 }
 
 func (o onedOf) Act(ctx context.Context, vm int, action string) error {
-	return o.call(ctx, func() error { return o.c.act(o.c.vms[vm], action) })
+	return o.call(ctx, func() error { return o.c.db.Act(o.c.db.VM(vm), action) })
 }
 
 func (o onedOf) Lock(ctx context.Context, vm int, level oned.Lock) error {
-	return o.call(ctx, func() error { return o.c.setLock(o.c.vms[vm], level) })
+	return o.call(ctx, func() error { return o.c.db.SetLock(o.c.db.VM(vm), level) })
 }
 
 func (o onedOf) Unlock(ctx context.Context, vm int) error { return o.Lock(ctx, vm, oned.Unlocked) }
 
-func (onedOf) Version(context.Context) (string, error) { return "6.10.0", nil }
+func (onedOf) Version(context.Context) (string, error) { return onedtest.Version, nil }
 
 // ResetReady does nothing, because the VMs of the simulator do not report READY.
 func (onedOf) ResetReady(context.Context, int) error { return nil }

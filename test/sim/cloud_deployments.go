@@ -64,9 +64,9 @@ func (d *deployment) continueAlone() {
 // finish starts the VM unless the script has exited, and returns the script's result.
 func (d *deployment) finish(n *node) bool {
 	if d.h.startsStall && d.isInFlight() {
-		d.g.d.Message = "its driver has lost the connection"
+		d.g.Message = "its driver has lost the connection"
 		d.g.byHand = afterFailedStart
-		d.c.w.note(eventVM, "the driver of %s gives up, and its deployment waits on %s", d.g.name(), n.name)
+		d.c.w.note(eventVM, "the driver of %s gives up, and its deployment waits on %s", d.g.Name(), n.name)
 		return false
 	}
 	if !d.hasExited {

@@ -45,14 +45,14 @@ type driverJob struct {
 }
 
 func (c *cloud) enqueue(g *simVM, h *cloudHost, job driverJob) {
-	front, turn := c.front(), g.turn
+	front, turn := c.front(), g.Turn
 	c.queued = append(c.queued, func() {
 		switch {
 		case c.front() == front && c.isGateClosed():
 			c.refuseLogin(g, turn, job)
 		case c.front() == front:
 			c.runDriver(g, turn, h, job)
-		case g.turn == turn:
+		case g.Turn == turn:
 			c.driverLost(g)
 		}
 	})
@@ -98,7 +98,7 @@ func (h *cloudHost) endSession(s *session) {
 func (c *cloud) runDriver(g *simVM, turn int, h *cloudHost, job driverJob) {
 	s := &session{g: g, front: c.front(), opens: c.w.now + min(job.after, driverStart)}
 	h.sessions = append(h.sessions, s)
-	c.w.say("%s is %s: a driver logs in to %s", g.name(), g.stateName(), h.n.name)
+	c.w.say("%s is %s: a driver logs in to %s", g.Name(), g.StateName(), h.n.name)
 	until := c.w.now + loginPatience
 	var try func()
 	try = func() {
@@ -113,16 +113,16 @@ func (c *cloud) runDriver(g *simVM, turn int, h *cloudHost, job driverJob) {
 		h.endSession(s)
 		switch {
 		case front != s.front:
-			c.w.say("the driver of %s has exited with its front-end", g.name())
-			if g.turn == turn {
+			c.w.say("the driver of %s has exited with its front-end", g.Name())
+			if g.Turn == turn {
 				c.driverLost(g)
 			}
 		case s.killed && (c.muteDrivers || c.w.chance(0.5)):
-			c.w.say("the driver of %s never responds", g.name())
+			c.w.say("the driver of %s never responds", g.Name())
 			g.loginKilledBy = s.killer
 		default:
 			ok := !failed && job.work(h.n)
-			if g.turn == turn {
+			if g.Turn == turn {
 				job.done(ok)
 			}
 		}

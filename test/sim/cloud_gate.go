@@ -42,10 +42,10 @@ func (c *cloud) openGate(on *node, mark string) int {
 // refuseLogin fails an operation at the closed gate. turn is that of the VM when the operation began.
 func (c *cloud) refuseLogin(g *simVM, turn int, job driverJob) {
 	front := c.front()
-	c.w.say("%s is %s: the SSH gate refuses its driver", g.name(), g.stateName())
+	c.w.say("%s is %s: the SSH gate refuses its driver", g.Name(), g.StateName())
 	c.w.at(driverStart, func() {
 		switch {
-		case g.turn != turn:
+		case g.Turn != turn:
 		case c.front() != front:
 			c.driverLost(g)
 		default:

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 )
 
 // This file is what happens when a VM is shut down: by libvirt, or by OpenNebula's driver.
@@ -60,20 +60,19 @@ func (c *cloud) pressButton(g *simVM, p *vmCopy) {
 
 // exit ends the VM's process on a machine, whose monitoring agent reports that later.
 func (c *cloud) exit(g *simVM, n *node, how string) {
-	c.w.note(eventVM, "%s %s on %s", g.name(), how, n.name)
+	c.w.note(eventVM, "%s %s on %s", g.Name(), how, n.name)
 	c.checkExit(g, g.copyOn(n))
 	c.endCopy(g, n)
 	c.hosts[n.id].vmsDue = min(c.hosts[n.id].vmsDue, c.w.now+noticeDelay)
 }
 
-// powerOff carries out `onevm poweroff`. The driver keeps its thread until the guest has stopped.
+// powerOff is the driver for `onevm poweroff`. It keeps its thread until the guest has stopped.
 func (c *cloud) powerOff(g *simVM, hard bool) {
-	g.set(lcmShutdownPoweroff)
-	h, turn := c.hostOf(g), g.turn
+	h, turn := c.hostOf(g), g.Turn
 	request := func(n *node) bool {
 		p := g.copyOn(n)
-		if p != nil && g.turn != turn && g.d.LCM != lcmShutdownPoweroff {
-			c.w.checks.breaks("a shutdown by OpenNebula's driver hits %s after its next start", g.name())
+		if p != nil && g.Turn != turn && g.LCM != onedtest.LCMShutdownPoweroff {
+			c.w.checks.breaks("a shutdown by OpenNebula's driver hits %s after its next start", g.Name())
 		}
 		switch {
 		case p == nil:
@@ -87,7 +86,7 @@ func (c *cloud) powerOff(g *simVM, hard bool) {
 	}
 	c.drive(g, h, driverStart, request, func(ok bool) {
 		if !ok {
-			c.hasShutDown(g, false)
+			c.db.HasShutDown(&g.VM, false)
 			return
 		}
 		s := &session{g: g, front: c.front(), opens: c.w.now}
@@ -97,7 +96,7 @@ func (c *cloud) powerOff(g *simVM, hard bool) {
 }
 
 func (c *cloud) awaitExit(g *simVM, h *cloudHost, s *session, until time.Duration, turn int) {
-	isCurrent := c.front() == s.front && g.turn == turn && !s.killed
+	isCurrent := c.front() == s.front && g.Turn == turn && !s.killed
 	if isCurrent && g.runsOn(h.n) && c.w.now < until {
 		c.w.at(loginRetry, func() { c.awaitExit(g, h, s, until, turn) })
 		return
@@ -106,10 +105,10 @@ func (c *cloud) awaitExit(g *simVM, h *cloudHost, s *session, until time.Duratio
 	switch {
 	case isCurrent && g.runsOn(h.n):
 		c.exit(g, h.n, "is powered off")
-		c.hasShutDown(g, true)
+		c.db.HasShutDown(&g.VM, true)
 	case isCurrent:
-		c.hasShutDown(g, h.n.power)
-	case g.turn == turn:
+		c.db.HasShutDown(&g.VM, h.n.power)
+	case g.Turn == turn:
 		c.driverLost(g)
 	}
 }
@@ -132,7 +131,7 @@ func (c *cloud) stopDomains(ctx context.Context, n *node, script string) string 
 	var b strings.Builder
 	words := strings.Fields(strings.ReplaceAll(script, ";", " "))
 	for _, g := range c.vms {
-		name, p := fmt.Sprint("one-", g.id), g.copyOn(n)
+		name, p := fmt.Sprint("one-", g.ID), g.copyOn(n)
 		if !slices.Contains(words, name) {
 			continue
 		}
@@ -144,7 +143,7 @@ func (c *cloud) stopDomains(ctx context.Context, n *node, script string) string 
 			outcome = "tpm"
 		case slices.Contains(words, "destroy"):
 			c.exit(g, n, "is powered off")
-		case g.d.LCM == lcmMigrate && c.hostOf(g).n != n && c.hasDriver(g):
+		case g.LCM == onedtest.LCMMigrate && c.hostOf(g).n != n && c.hasDriver(g):
 			outcome = "failed cannot acquire state change lock"
 		default:
 			c.pressButton(g, p)
@@ -157,12 +156,5 @@ func (c *cloud) stopDomains(ctx context.Context, n *node, script string) string 
 // giveTPM gives a VM a TPM.
 func (g *simVM) giveTPM() {
 	g.hasTPM = true
-	g.d.TPM = "tpm-crb"
-}
-
-func powerOffAction(hard bool) oned.Action {
-	if hard {
-		return oned.ActionPoweroffHard
-	}
-	return oned.ActionPoweroff
+	g.TPM = "tpm-crb"
 }

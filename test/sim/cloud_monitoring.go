@@ -28,7 +28,6 @@ const (
 type agentState struct {
 	agent     core.BootID   // the boot in which it runs; empty: it was stopped
 	heardAt   time.Duration // from when agentTimeout counts
-	dataAt    time.Time     // of its newest monitoring data
 	systemDue time.Duration
 	vmsDue    time.Duration
 }
@@ -45,7 +44,7 @@ func (c *cloud) monitor() {
 	c.monitoredBy = front
 	for _, h := range c.hosts {
 		switch {
-		case h.n.witness || h.state == oned.HostOffline:
+		case h.n.witness || h.State == oned.HostOffline:
 		case h.hasAgent() && c.reaches(h.n):
 			c.receiveReports(h)
 		case restarted:
@@ -62,83 +61,33 @@ func (c *cloud) startAgent(h *cloudHost) {
 	front := c.front()
 	c.w.at(agentStart, func() {
 		switch {
-		case c.front() != front || h.state == oned.HostOffline:
+		case c.front() != front || h.State == oned.HostOffline:
 		case c.reaches(h.n):
 			h.agent = h.n.life
 			h.systemDue, h.vmsDue = c.w.now+firstReport, c.w.now+firstReport
 		default:
-			c.monitoringFails(h)
+			c.db.MonitoringFails(&h.Host)
 		}
 	})
 }
 
-func (c *cloud) monitoringFails(h *cloudHost) {
-	if h.state != oned.HostDisabled {
-		c.setState(h, oned.HostError)
-	}
-	for _, g := range c.vms {
-		if c.hostOf(g) == h && g.d.LCM == oned.LCMRunning {
-			g.set(oned.LCMUnknown)
-		}
-	}
-}
-
 func (c *cloud) receiveReports(h *cloudHost) {
 	h.heardAt = c.w.now
-	hasReported := !h.dataAt.Before(time.Unix(0, 0).Add(h.logins))
-	if c.w.now >= h.systemDue || (hasReported && c.w.wall().Sub(h.dataAt) >= dataPeriod) {
-		h.dataAt = c.w.wall()
+	hasReported := !h.DataAt.Before(time.Unix(0, 0).Add(h.logins))
+	if c.w.now >= h.systemDue || (hasReported && c.w.wall().Sub(h.DataAt) >= dataPeriod) {
+		h.DataAt = c.w.wall()
 	}
 	if c.w.now >= h.systemDue {
 		h.systemDue = c.w.now + systemPeriod
-		h.noCapacity, h.initByRollback = false, false
-		if h.state != oned.HostDisabled {
-			c.setState(h, oned.HostMonitored)
-		}
+		h.initByRollback = false
+		c.db.ReportedSize(&h.Host)
 	}
 	if c.w.now >= h.vmsDue && !h.libvirtHangs {
 		h.vmsDue = c.w.now + vmsPeriod
 		for _, g := range c.vms {
 			if c.hostOf(g) == h {
-				c.reported(g, g.runsOn(h.n))
+				c.db.Reported(&g.VM, g.runsOn(h.n))
 			}
 		}
 	}
-}
-
-// setHost carries out one.host.status.
-func (c *cloud) setHost(h *cloudHost, status oned.HostStatus) {
-	was := h.state
-	h.heardAt = c.w.now
-	switch {
-	case status == oned.OfflineHost:
-		h.agent, h.noCapacity = "", true
-		c.setState(h, oned.HostOffline)
-		return
-	case status == oned.DisableHost:
-		c.setState(h, oned.HostDisabled)
-	case was == oned.HostDisabled && !h.noCapacity:
-		c.setState(h, oned.HostMonitored) // whether an agent runs or not
-	default:
-		c.setState(h, oned.HostInit)
-	}
-	if was == oned.HostOffline {
-		c.startAgent(h)
-	}
-}
-
-func (c *cloud) setState(h *cloudHost, state oned.HostState) {
-	if h.state != state {
-		h.state = state
-		c.w.note(eventCloud, "host %s is %s", h.n.name, state)
-	}
-}
-
-// mark carries out one.host.update.
-func (c *cloud) mark(h *cloudHost, name, value string) {
-	if name == markLost && value == "" && h.hasMark(markLost) {
-		c.checkHostIsBack(h)
-	}
-	h.marks[name] = value
-	h.heardAt = c.w.now
 }

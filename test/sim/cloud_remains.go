@@ -44,7 +44,7 @@ func (o operationsOf) OnHost(ctx context.Context, _ core.ServiceName, host, _ st
 				vm.Work, vm.WorkAge = "virsh", c.w.now-s.opens
 			}
 		}
-		remains.VMs[g.id] = vm
+		remains.VMs[g.ID] = vm
 	}
 	return remains, nil
 }

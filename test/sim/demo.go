@@ -170,12 +170,12 @@ func (d demo) pullPlug() error {
 	}
 	vm := w.cloud.vms[0]
 	lost := w.cloud.hostOf(vm).n
-	d.say("\n== Pulling the plug of %s, which runs %s. Its BMC dies too", lost.name, vm.name())
+	d.say("\n== Pulling the plug of %s, which runs %s. Its BMC dies too", lost.name, vm.Name())
 	w.strike(Act{Command: "pull-plug", Where: string(lost.name)})
 	if err := d.await("the restart of the VMs", func() bool { return !w.cloud.anyDown() }); err != nil {
 		return err
 	}
-	d.say("%s runs on %s.", vm.name(), w.cloud.hostOf(vm).n.name)
+	d.say("%s runs on %s.", vm.Name(), w.cloud.hostOf(vm).n.name)
 	return d.repair()
 }
 

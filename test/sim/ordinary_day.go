@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -144,10 +145,10 @@ func (c *cloud) hasLongWait(h *cloudHost) bool {
 
 // sourceHasLongWait is hasLongWait for the hanging source of a live migration, which may still have the VM (I3).
 func (c *cloud) sourceHasLongWait(g *simVM) bool {
-	if g.d.LCM != lcmMigrate || len(g.d.Placements) < 2 {
+	if g.LCM != onedtest.LCMMigrate || len(g.Placements) < 2 {
 		return false
 	}
-	source := c.hosts[g.d.Placements[len(g.d.Placements)-2].HostID]
+	source := c.hosts[g.Placements[len(g.Placements)-2].HostID]
 	return source.n.power && !source.n.alive() && c.isSpared(source)
 }
 

@@ -25,7 +25,7 @@ func TestNothingIsFencedWithoutATarget(t *testing.T) {
 	for _, fault := range []string{"pause", "unreachable"} {
 		p := play(t, "no-failure\nguests 2\nguests-after 15\nhosts 1\nprefer one n2\nat 20s "+fault+" h1 for 50s\nrun 80s", func(w *World) {
 			for _, n := range w.nodes {
-				w.cloud.hosts[n.id].state = oned.HostDisabled
+				w.cloud.hosts[n.id].State = oned.HostDisabled
 			}
 		})
 		p.never(0, eventVM, "", "no VM could move")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
 )
@@ -25,7 +26,7 @@ func (p played) wantShutDown(before time.Duration, vms ...int) {
 	p.t.Helper()
 	if len(vms) == 0 {
 		for _, g := range p.cloud.vms {
-			vms = append(vms, g.id)
+			vms = append(vms, g.ID)
 		}
 	}
 	for _, vm := range vms {
@@ -54,7 +55,7 @@ func (p played) wantInReport(text string) {
 // With OpenNebula's 15 driver threads, the 16 guests that ignore ACPI would keep all others from being asked.
 func TestAllVMsAreAskedAtOnce(t *testing.T) {
 	p := play(t, "plans\nhosts 1\nguests 10\nprefer one n2\nat 20s ask-power-drill\nrun 130s", eachVM(func(g *simVM) {
-		g.isSlow, g.ignoresACPI = true, g.id < 16
+		g.isSlow, g.ignoresACPI = true, g.ID < 16
 	}))
 	for vm := 16; vm < len(p.cloud.vms); vm++ {
 		p.wantShutDown(25*time.Second+slowShutdown, vm)
@@ -69,25 +70,25 @@ func TestAllVMsAreAskedAtOnce(t *testing.T) {
 // The hosts boot, and OpenNebula has their VMs as RUNNING or as powered off by its monitoring, just as after a crash.
 func TestStoppedVMsDoNotCountAsCrashed(t *testing.T) {
 	p := play(t, "plans\nguests 2\nprefer one n2\nat 20s battery-low for 90s\nrun 4m", eachVM(func(g *simVM) {
-		g.isSlow = g.id%2 == 0
-		if g.id == 3 {
-			g.lock, g.d.Lock = oned.LockUse, oned.LockUse
+		g.isSlow = g.ID%2 == 0
+		if g.ID == 3 {
+			g.lock, g.Lock = oned.LockUse, oned.LockUse
 		}
 	}))
 	p.wantShutDown(time.Minute)
 	p.never(0, "guests", "", "the restart has reported a loss of VMs")
 	p.wantInReport("had stopped: 6")
 	p.wantVMsBack()
-	if lock := p.cloud.vms[3].d.Lock; lock != oned.LockUse {
+	if lock := p.cloud.vms[3].Lock; lock != oned.LockUse {
 		t.Errorf("vm3 has the lock %s", lock)
 	}
 }
 
 func TestVMsWithATPMAreShutDownByOpenNebula(t *testing.T) {
 	p := play(t, "plans\nguests 2\nprefer one n2\nat 20s ask-power-drill\nrun 1m", eachVM(func(g *simVM) {
-		if g.id%2 == 0 {
+		if g.ID%2 == 0 {
 			g.giveTPM()
-			g.lock, g.d.Lock = oned.LockUse, oned.LockUse
+			g.lock, g.Lock = oned.LockUse, oned.LockUse
 		}
 	}))
 	p.wantShutDown(30 * time.Second)
@@ -97,8 +98,8 @@ func TestVMsWithATPMAreShutDownByOpenNebula(t *testing.T) {
 // The mains return while the guests shut down. They still run when the start begins.
 func TestVMsThatShutDownAfterTheMainsAreBack(t *testing.T) {
 	p := play(t, "plans\nguests 2\nprefer one n2\nat 20s battery-low for 12s\nrun 3m", eachVM(func(g *simVM) {
-		g.isSlow, g.ignoresACPI = true, g.id == 0
-		if g.id == 5 {
+		g.isSlow, g.ignoresACPI = true, g.ID == 0
+		if g.ID == 5 {
 			g.giveTPM()
 		}
 	}))
@@ -166,7 +167,7 @@ func TestStartThatLosesItsDriversIsRepeated(t *testing.T) {
 	p := play(t, "plans\nguests 2\nprefer one n2\nat 20s ask-power-drill\nrun 3m", func(w *World) {
 		var watch func()
 		watch = func() {
-			if lcm := w.cloud.vms[0].d.LCM; lcm != lcmBootPoweroff && lcm != lcmBootUnknown {
+			if lcm := w.cloud.vms[0].LCM; lcm != onedtest.LCMBootPoweroff && lcm != onedtest.LCMBootUnknown {
 				w.at(50*time.Millisecond, watch)
 				return
 			}
@@ -185,7 +186,7 @@ func TestStartThatLosesItsDriversIsRepeated(t *testing.T) {
 func TestVMsOfANodeThatStaysOff(t *testing.T) {
 	for name, prepare := range map[string]func(*simVM){
 		"listed as running":     func(*simVM) {},
-		"listed as powered off": func(g *simVM) { g.ignoresACPI = g.id == 0 }, // OpenNebula's monitoring gets the time to notice
+		"listed as powered off": func(g *simVM) { g.ignoresACPI = g.ID == 0 }, // OpenNebula's monitoring gets the time to notice
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, "plans\nguests 2\nprefer one n2\nat 20s battery-low for 150s\nat 160s bmc-ignores-orders n3\nrun 6m", eachVM(prepare))
@@ -198,7 +199,7 @@ func TestVMsOfANodeThatStaysOff(t *testing.T) {
 }
 
 func TestVMsStartInTheOrderOfTheirPriority(t *testing.T) {
-	p := play(t, "plans\nguests 9\nprefer one n2\nat 20s ask-power-drill\nrun 1m", eachVM(func(g *simVM) { g.d.Needs.Priority = g.id }))
+	p := play(t, "plans\nguests 9\nprefer one n2\nat 20s ask-power-drill\nrun 1m", eachVM(func(g *simVM) { g.Needs.Priority = g.ID }))
 	startOf := func(vm int) time.Duration {
 		e, _ := p.first(0, eventVM, fmt.Sprintf("vm%d starts", vm))
 		return e.At
@@ -211,7 +212,7 @@ func TestVMsStartInTheOrderOfTheirPriority(t *testing.T) {
 
 // The simulator's document sheds the VMs with a negative priority after 20 s on battery.
 func TestVMsOfALowPriorityAreShedOnBattery(t *testing.T) {
-	p := play(t, "plans\nhosts 1\nguests 2\nprefer one n2\nat 20s on-battery for 3m\nrun 5m", eachVM(func(g *simVM) { g.d.Needs.Priority = -(g.id % 2) }))
+	p := play(t, "plans\nhosts 1\nguests 2\nprefer one n2\nat 20s on-battery for 3m\nrun 5m", eachVM(func(g *simVM) { g.Needs.Priority = -(g.ID % 2) }))
 	p.wantShutDown(time.Minute, 1, 3, 7)
 	if e, _ := p.first(0, eventVM, "shuts down"); e.At < 40*time.Second {
 		t.Errorf("before shed_after: %s", e)
@@ -227,7 +228,7 @@ func TestVMsOfALowPriorityAreShedOnBattery(t *testing.T) {
 
 // The UPS reports that the mains are back, and falls silent before its battery is charged.
 func TestShedVMsStartWithoutTheUPS(t *testing.T) {
-	p := play(t, "plans\nguests 2\nprefer one n2\nat 20s on-battery for 1m\nat 82s ups-silent\nrun 8m", eachVM(func(g *simVM) { g.d.Needs.Priority = -(g.id % 2) }))
+	p := play(t, "plans\nguests 2\nprefer one n2\nat 20s on-battery for 1m\nat 82s ups-silent\nrun 8m", eachVM(func(g *simVM) { g.Needs.Priority = -(g.ID % 2) }))
 	p.wantShutDown(time.Minute, 1, 3)
 	if e, _ := p.first(0, eventVM, "starts on"); e.At < silentUPSWait {
 		t.Errorf("keepone has not waited for the UPS: %s", e)

@@ -9,8 +9,8 @@ prefer one n2
 at 20s battery-low for 60s
 run 5m`)
 	for _, g := range p.cloud.vms {
-		if _, stopped := p.first(0, eventVM, g.name()+" shuts down"); !stopped {
-			t.Errorf("%s was not shut down", g.name())
+		if _, stopped := p.first(0, eventVM, g.Name()+" shuts down"); !stopped {
+			t.Errorf("%s was not shut down", g.Name())
 		}
 	}
 	p.wantEachVMOnce()

@@ -81,7 +81,7 @@ func (p played) wantEachVMOnce() {
 	p.t.Helper()
 	for _, g := range p.cloud.vms {
 		if on := g.copiesOf(); len(on) != 1 {
-			p.t.Errorf("at %s %s runs on %v. OpenNebula has it as %s on %s", p.now, g.name(), on, g.stateName(), g.last().Host)
+			p.t.Errorf("at %s %s runs on %v. OpenNebula has it as %s on %s", p.now, g.Name(), on, g.StateName(), g.Current().Host)
 		}
 	}
 }

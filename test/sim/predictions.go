@@ -143,7 +143,7 @@ func (w *World) verdictsOnVMs(lost *node, isUnplugged bool, vms opennebula.Prote
 			continue
 		}
 		survives := vm.UnpluggedTarget != "" || (!isUnplugged && vm.Target != "")
-		all = append(all, verdict{"vm list", g.name(), survives, within, func() bool { return w.cloud.runsWell(g) }})
+		all = append(all, verdict{"vm list", g.Name(), survives, within, func() bool { return w.cloud.runsWell(g) }})
 	}
 	return all
 }

@@ -99,8 +99,8 @@ func TestDrainedHostIsEnabledAfterAnOutage(t *testing.T) {
 			p := play(t, "plans\nguests 1\n"+script+"run 10m")
 			p.wantServed()
 			for _, h := range p.cloud.hosts {
-				if h.state != oned.HostMonitored {
-					t.Errorf("%s is %s in OpenNebula, and the status has %d problems", h.n.name, h.state, len(p.status().Problems))
+				if h.State != oned.HostMonitored {
+					t.Errorf("%s is %s in OpenNebula, and the status has %d problems", h.n.name, h.State, len(p.status().Problems))
 				}
 			}
 		})

@@ -45,7 +45,7 @@ at 60s ask-roll
 run 70s`, func(w *World) {
 		w.at(59900*time.Millisecond, func() {
 			for _, g := range w.cloud.vms {
-				w.cloud.reported(g, false)
+				w.cloud.db.Reported(&g.VM, false)
 			}
 		})
 	})

@@ -65,7 +65,7 @@ func (c *cloud) useDisks() {
 			case p.hasIOErrors || !p.reachesCeph():
 			case p.isBlocked():
 				p.hasIOErrors = true
-				c.w.note(eventVM, "%s gets I/O errors on %s", g.name(), p.n.name)
+				c.w.note(eventVM, "%s gets I/O errors on %s", g.Name(), p.n.name)
 			default:
 				p.watchedAt = c.w.now
 			}
@@ -112,7 +112,7 @@ func unreachable(cutLinks func(*World, *node, Act) func()) func(*World, *node, A
 }
 
 func vmNeverWrites(c *cloud, g *simVM, _ Act) func() {
-	for _, name := range g.d.Needs.Images {
+	for _, name := range g.Needs.Images {
 		*c.disks[name] = vmDisk{}
 	}
 	return nil

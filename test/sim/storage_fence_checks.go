@@ -87,12 +87,12 @@ func (c *cloud) checkBlock(h *cloudHost) {
 func (c *cloud) checkUnblock(h *cloudHost) {
 	for _, g := range c.vms {
 		if p := g.copyOn(h.n); p != nil && len(p.disks) > 0 && !g.hasTPM {
-			c.w.checks.breaks("I3: %s is unblocked, and has an old copy of %s", h.n.name, g.name())
+			c.w.checks.breaks("I3: %s is unblocked, and has an old copy of %s", h.n.name, g.Name())
 		}
 	}
 	for _, d := range h.deployments {
 		if c.hostOf(d.g) != h {
-			c.w.checks.breaks("I3: %s is unblocked, and is still deploying %s", h.n.name, d.g.name())
+			c.w.checks.breaks("I3: %s is unblocked, and is still deploying %s", h.n.name, d.g.Name())
 		}
 	}
 	if c.w.now < h.unsentUntil {
@@ -102,9 +102,9 @@ func (c *cloud) checkUnblock(h *cloudHost) {
 
 // checkDestroy checks that a release destroys only what the fence has affected.
 func (c *cloud) checkDestroy(g *simVM, p *vmCopy) {
-	c.w.checks.doesNoHarm("%s is destroyed on %s", g.name(), p.n.name)
+	c.w.checks.doesNoHarm("%s is destroyed on %s", g.Name(), p.n.name)
 	if !p.wasFenced {
-		c.w.checks.breaks("%s is destroyed on %s, and was never cut off from Ceph", g.name(), p.n.name)
+		c.w.checks.breaks("%s is destroyed on %s, and was never cut off from Ceph", g.Name(), p.n.name)
 	}
 }
 
@@ -155,7 +155,7 @@ func (c *cloud) isDown(g *simVM) bool {
 
 // gainsFromStorageFence reports whether the VM may start elsewhere once its host is cut off.
 func (g *simVM) gainsFromStorageFence() bool {
-	return len(g.d.Needs.Images) > 0 && !g.writesOutsideCeph && !g.hasTPM && g.d.State == oned.StateActive
+	return len(g.Needs.Images) > 0 && !g.writesOutsideCeph && !g.hasTPM && g.State == oned.StateActive
 }
 
 // leftOfStorageFence returns what still has to be undone for a machine, or "".
@@ -169,7 +169,7 @@ func (c *cloud) leftOfStorageFence(h *cloudHost) string {
 		return fmt.Sprintf("the storage fence of %s is in the step %s", h.n.name, fence.Step)
 	}
 	if len(h.deployments) > 0 {
-		return fmt.Sprintf("%s is still deploying %s", h.n.name, h.deployments[0].g.name())
+		return fmt.Sprintf("%s is still deploying %s", h.n.name, h.deployments[0].g.Name())
 	}
 	return ""
 }

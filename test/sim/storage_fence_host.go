@@ -73,7 +73,7 @@ func (f fencedHost) processes() []libvirt.Copy {
 	var all []libvirt.Copy
 	for _, g := range f.c.vms {
 		if p := g.copyOn(f.h.n); p != nil {
-			all = append(all, libvirt.Copy{VM: g.id, DomainID: p.id, PID: p.id, Images: slices.Clone(p.disks), HasTPM: g.hasTPM})
+			all = append(all, libvirt.Copy{VM: g.ID, DomainID: p.id, PID: p.id, Images: slices.Clone(p.disks), HasTPM: g.hasTPM})
 		}
 	}
 	return all
@@ -109,7 +109,7 @@ func (f fencedHost) Kill(ctx context.Context, listed libvirt.Writers) error {
 	}
 	for _, d := range slices.Clone(f.h.deployments) {
 		if slices.Contains(listed.Deployments, d.id) {
-			f.c.w.note(eventVM, "the deployment of %s is killed on %s", d.g.name(), f.h.n.name)
+			f.c.w.note(eventVM, "the deployment of %s is killed on %s", d.g.Name(), f.h.n.name)
 			d.exit(false)
 		}
 	}
@@ -125,7 +125,7 @@ func (f fencedHost) Kill(ctx context.Context, listed libvirt.Writers) error {
 // destroy kills a copy. The process keeps its locks, because Ceph refuses it.
 func (c *cloud) destroy(g *simVM, p *vmCopy) {
 	w, h := c.w, c.hosts[p.n.id]
-	w.note(eventVM, "%s is destroyed on %s", g.name(), p.n.name)
+	w.note(eventVM, "%s is destroyed on %s", g.Name(), p.n.name)
 	c.checkDestroy(g, p)
 	g.copies = slices.DeleteFunc(g.copies, func(other *vmCopy) bool { return other == p })
 	if !p.hasIOErrors {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 )
 
 // This file contains users who see only OpenNebula's database, and who start VMs and attach disks whenever it permits that.
@@ -49,9 +50,9 @@ func (c *cloud) resumeAll() {
 	}
 	for _, g := range c.vms {
 		isWanted := !g.terminated && !g.isOffOnPurpose
-		if g.d.State == oned.StatePoweroff && isWanted && !c.isMisledByOpenNebula(g) {
-			c.w.say("a user resumes %s on %s", g.name(), g.last().Host)
-			c.resume(g, deployTime)
+		if g.State == oned.StatePoweroff && isWanted && !c.isMisledByOpenNebula(g) {
+			c.w.say("a user resumes %s on %s", g.Name(), g.Current().Host)
+			c.db.Resume(&g.VM, onedtest.DeployTime)
 		}
 	}
 }
@@ -62,7 +63,7 @@ func (c *cloud) isMisledByOpenNebula(g *simVM) bool {
 	runsElsewhere := slices.ContainsFunc(g.copies, func(p *vmCopy) bool {
 		return p.runs() && p.n != c.hostOf(g).n && !p.predatesRollback
 	})
-	return runsElsewhere || slices.ContainsFunc(g.d.Needs.Images, func(disk string) bool { return c.hasWriterSinceRollback(disk, g) })
+	return runsElsewhere || slices.ContainsFunc(g.Needs.Images, func(disk string) bool { return c.hasWriterSinceRollback(disk, g) })
 }
 
 // hasWriterSinceRollback reports whether a process that has started since the last rollback has a disk open. It leaves one VM out.
@@ -77,7 +78,7 @@ func (c *cloud) hasWriterSinceRollback(disk string, except *simVM) bool {
 // changeDisk attaches an image that OpenNebula lists as unused to a running VM. Without one it detaches the VM's newest disk.
 func (c *cloud) changeDisk(g *simVM) {
 	p := g.copyOn(c.hostOf(g).n)
-	isRunning := g.d.LCM == oned.LCMRunning && p != nil && !p.hasLostDisks()
+	isRunning := g.LCM == oned.LCMRunning && p != nil && !p.hasLostDisks()
 	if !isRunning || g.terminated || !c.driversReach(p.n) {
 		return
 	}
@@ -86,13 +87,13 @@ func (c *cloud) changeDisk(g *simVM) {
 		if c.isListed(disk) || c.hasWriterSinceRollback(disk, nil) || slices.Contains(p.disks, disk) {
 			continue
 		}
-		c.w.note(eventVM, "%s gets %s", g.name(), disk)
-		g.setDisks(append(slices.Clone(g.d.Needs.Images), disk))
+		c.w.note(eventVM, "%s gets %s", g.Name(), disk)
+		g.setDisks(append(slices.Clone(g.Needs.Images), disk))
 		c.open(g, p, disk)
 		return
 	}
 	if last := len(p.disks) - 1; last > 0 && c.runsAsListed(g) {
-		c.w.note(eventVM, "%s loses %s", g.name(), p.disks[last])
+		c.w.note(eventVM, "%s loses %s", g.Name(), p.disks[last])
 		if disk := c.disks[p.disks[last]]; disk.owner == p.client {
 			*disk = vmDisk{}
 		}
@@ -104,7 +105,7 @@ func (c *cloud) changeDisk(g *simVM) {
 // isListed reports whether the database has a VM that uses a disk.
 func (c *cloud) isListed(disk string) bool {
 	return slices.ContainsFunc(c.vms, func(g *simVM) bool {
-		return g.d.State != oned.StateDone && slices.Contains(g.d.Needs.Images, disk)
+		return g.State != oned.StateDone && slices.Contains(g.Needs.Images, disk)
 	})
 }
 

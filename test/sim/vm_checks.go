@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
 )
@@ -36,21 +37,21 @@ func (c *cloud) checkStart(g *simVM, n *node) {
 	for _, other := range g.copies {
 		isExcused := other.disowned || c.isExposed(g, other.n) || c.isExposed(g, n)
 		if c.canWrite(g, other) && !isExcused {
-			c.w.checks.breaks("I3: %s starts on %s, and runs on %s", g.name(), n.name, other.n.name)
+			c.w.checks.breaks("I3: %s starts on %s, and runs on %s", g.Name(), n.name, other.n.name)
 		}
 	}
 	if g.deleted {
-		c.w.checks.breaks("%s starts on %s, and its user has deleted it", g.name(), n.name)
+		c.w.checks.breaks("%s starts on %s, and its user has deleted it", g.Name(), n.name)
 	}
 }
 
 // checkExit checks a process that a shutdown or a power-off by keepone ends.
 func (c *cloud) checkExit(g *simVM, p *vmCopy) {
 	if !p.isAsked {
-		c.w.checks.breaks("%s is powered off on %s, and its guest was never asked to shut down", g.name(), p.n.name)
+		c.w.checks.breaks("%s is powered off on %s, and its guest was never asked to shut down", g.Name(), p.n.name)
 	}
 	if g.hasTPM && !p.tpmIsSaved {
-		c.w.checks.breaks("%s stops on %s, and loses the state of its TPM", g.name(), p.n.name)
+		c.w.checks.breaks("%s stops on %s, and loses the state of its TPM", g.Name(), p.n.name)
 	}
 }
 
@@ -62,7 +63,7 @@ func (c *cloud) checkVMsWereAsked(n *node) {
 	}
 	for _, g := range c.vms {
 		if p := g.copyOn(n); p != nil && !p.isAsked && !g.hasTPM {
-			c.w.checks.breaks("keepone shuts %s down, and has never asked %s to shut down", n.name, g.name())
+			c.w.checks.breaks("keepone shuts %s down, and has never asked %s to shut down", n.name, g.Name())
 		}
 	}
 }
@@ -70,7 +71,7 @@ func (c *cloud) checkVMsWereAsked(n *node) {
 // checkOpen checks that no two VMs have one disk open for writing.
 func (c *cloud) checkOpen(g *simVM, disk string) {
 	if other := c.writerOf(disk, g); other != nil {
-		c.w.checks.breaks("I6: %s opens %s for writing, and %s has it open on %v", g.name(), disk, other.name(), other.copiesOf())
+		c.w.checks.breaks("I6: %s opens %s for writing, and %s has it open on %v", g.Name(), disk, other.Name(), other.copiesOf())
 	}
 }
 
@@ -92,7 +93,7 @@ func (c *cloud) checkCutOff(g *simVM, p *vmCopy) {
 	c.excuseByLie(g)
 	isOldCopy := c.w.ceph.blocksMachine(p.n) && c.hostOf(g).n != p.n
 	if p.runs() && !p.disowned && !isOldCopy {
-		c.w.checks.breaks("%s runs on %s, and is cut off from its disk", g.name(), p.n.name)
+		c.w.checks.breaks("%s runs on %s, and is cut off from its disk", g.Name(), p.n.name)
 	}
 }
 
@@ -116,7 +117,7 @@ func (c *cloud) excuseByLie(g *simVM) {
 // checkHostIsBack checks a host that keepone takes for usable again.
 func (c *cloud) checkHostIsBack(h *cloudHost) {
 	hasBooted := h.n.alive() && c.w.now >= h.logins
-	if hasBooted && h.state == oned.HostMonitored && !h.hasAgent() {
+	if hasBooted && h.State == oned.HostMonitored && !h.hasAgent() {
 		c.w.checks.breaks("%s is in use again, and has no monitoring agent", h.n.name)
 	}
 }
@@ -136,7 +137,7 @@ func (c *cloud) powerLost(n *node) {
 // noteLostVMs notes the VMs that are lost with a machine.
 func (c *cloud) noteLostVMs(n *node) {
 	for _, g := range c.vms {
-		listed := g.d.State == oned.StateActive && c.hostOf(g).n == n
+		listed := g.State == oned.StateActive && c.hostOf(g).n == n
 		if listed || g.runsOn(n) {
 			g.lostWithHost = true
 		}
@@ -146,27 +147,27 @@ func (c *cloud) noteLostVMs(n *node) {
 // runsAsListed reports whether the VM runs once, on the host and with the disks that the database has for it.
 func (c *cloud) runsAsListed(g *simVM) bool {
 	p := g.copyOn(c.hostOf(g).n)
-	return p != nil && !p.hasLostDisks() && len(g.copiesOf()) == 1 && slices.Equal(p.disks, g.d.Needs.Images)
+	return p != nil && !p.hasLostDisks() && len(g.copiesOf()) == 1 && slices.Equal(p.disks, g.Needs.Images)
 }
 
 // runsWell is runsAsListed for a VM on which no operation is in progress.
-func (c *cloud) runsWell(g *simVM) bool { return g.d.LCM == oned.LCMRunning && c.runsAsListed(g) }
+func (c *cloud) runsWell(g *simVM) bool { return g.LCM == oned.LCMRunning && c.runsAsListed(g) }
 
 // isSettled reports whether the VM is as its user wants it. OpenNebula may not have noticed yet that it runs.
 func (c *cloud) isSettled(g *simVM) bool {
 	if g.terminated {
-		return g.d.State == oned.StateDone && len(g.copiesOf()) == 0
+		return g.State == oned.StateDone && len(g.copiesOf()) == 0
 	}
-	return c.runsAsListed(g) && (g.isIdle() || g.byHand == noHandwork)
+	return c.runsAsListed(g) && (g.IsIdle() || g.byHand == noHandwork)
 }
 
 // isBeingStopped reports whether keepone has requested the VM's shutdown, and does not want it to run yet.
 func isBeingStopped(state *core.State, g *simVM) bool {
-	if slices.Contains(plan.CurrentRoll(state).StoppedVMs[service(0)], g.id) {
+	if slices.Contains(plan.CurrentRoll(state).StoppedVMs[service(0)], g.ID) {
 		return true
 	}
 	stopped := opennebula.StoppedOf(state, service(0))
-	return stopped.Due == 0 && slices.Contains(stopped.All(), g.id)
+	return stopped.Due == 0 && slices.Contains(stopped.All(), g.ID)
 }
 
 // checkVMs checks that each VM that is down runs again if it can, and is named in the status if it does not.
@@ -186,7 +187,7 @@ func (c *cloud) checkVMs() {
 			if g.byHand == afterRollback && isBeingStopped(state, g) {
 				continue
 			}
-			if isConfirmed && !unconfirmed.Has(g.id) && c.runsWell(g) {
+			if isConfirmed && !unconfirmed.Has(g.ID) && c.runsWell(g) {
 				g.vmWatch = vmWatch{}
 				g.copyOn(c.hostOf(g).n).disowned = false
 			}
@@ -227,7 +228,7 @@ func (c *cloud) checkVMs() {
 // the cluster before keepone had recorded its loss.
 func (c *cloud) isWatched(state *core.State, g *simVM) bool {
 	loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), c.hostOf(g).n.name))
-	return (c.isInCluster(state, g) && !c.hasCrashedUnseen(g)) || slices.Contains(loss.Value.DownVMs(), g.id)
+	return (c.isInCluster(state, g) && !c.hasCrashedUnseen(g)) || slices.Contains(loss.Value.DownVMs(), g.ID)
 }
 
 // isInCluster reports whether the machine of a VM is a member or a standalone host. keepone has no proof for any other.
@@ -244,10 +245,10 @@ func hasMachine(state *core.State, name core.NodeName) bool {
 // operator has removed it from the cluster. keepone can neither query that node nor prove it off (I3). The status must still
 // name the VM.
 func (c *cloud) mayRunOnRemovedNode(g *simVM) bool {
-	for i, p := range g.d.Placements {
+	for i, p := range g.Placements {
 		n := c.hosts[p.HostID].n
 		wasFailedTarget := p.Run.IsZero() && p.Prolog.IsZero()
-		isSource := g.d.LCM == lcmMigrate && i == len(g.d.Placements)-2
+		isSource := g.LCM == onedtest.LCMMigrate && i == len(g.Placements)-2
 		isRemoved := !n.power && !hasMachine(c.w.raft.newest(), n.name)
 		if isRemoved && (wasFailedTarget || isSource) {
 			return true
@@ -363,7 +364,7 @@ func (c *cloud) namedInStatus() func(*simVM) bool {
 		}
 	}
 	return func(g *simVM) bool {
-		return slices.Contains(words, g.name()) || slices.Contains(listed, g.id) || (hasRepairs && g.byHand == afterRollback)
+		return slices.Contains(words, g.Name()) || slices.Contains(listed, g.ID) || (hasRepairs && g.byHand == afterRollback)
 	}
 }
 
@@ -376,7 +377,7 @@ func (c *cloud) standing(g *simVM) string {
 			is += " without its disks"
 		}
 	}
-	return fmt.Sprintf("%s %s (%s on %s)", g.name(), is, g.stateName(), g.last().Host)
+	return fmt.Sprintf("%s %s (%s on %s)", g.Name(), is, g.StateName(), g.Current().Host)
 }
 
 // unsettled returns what is still wrong with the VMs and their hosts, or "".
@@ -393,8 +394,8 @@ func (c *cloud) unsettled() string {
 		if !c.isSettled(g) {
 			return c.standing(g)
 		}
-		if g.d.Lock != g.lock && !g.terminated {
-			return fmt.Sprintf("%s has the lock %s, and its user has set %s", g.name(), g.d.Lock, g.lock)
+		if g.Lock != g.lock && !g.terminated {
+			return fmt.Sprintf("%s has the lock %s, and its user has set %s", g.Name(), g.Lock, g.lock)
 		}
 	}
 	if c.w.raft.newest().Services[service(0)].TurnedBack.Pending() {
@@ -410,8 +411,8 @@ func (c *cloud) unsettled() string {
 		return fmt.Sprintf("keepone still has to start the VMs %v", left.All())
 	}
 	for _, h := range c.hosts {
-		if h.state != oned.HostMonitored {
-			return fmt.Sprintf("host %s is %s", h.n.name, h.state)
+		if h.State != oned.HostMonitored {
+			return fmt.Sprintf("host %s is %s", h.n.name, h.State)
 		}
 		loss, _ := opennebula.Losses.Get(c.w.raft.newest(), opennebula.LossKey(service(0), h.n.name))
 		if loss.Value.Open {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	pkgceph "github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -28,8 +29,8 @@ func wantStalled(t *testing.T, w *World, what string) {
 // moveByForce has OpenNebula start a VM on n1, as if its host were lost.
 func moveByForce(t *testing.T, w *World, g *simVM) {
 	t.Helper()
-	g.set(oned.LCMUnknown)
-	if err := w.cloud.migrate(g, w.cloud.hosts[0]); err != nil {
+	g.Set(oned.LCMUnknown)
+	if err := w.cloud.db.Migrate(&g.VM, w.cloud.db.Host(0), false); err != nil {
 		t.Fatal(err)
 	}
 	w.Run(w.now + 5*time.Second)
@@ -66,7 +67,7 @@ func TestLieExcusesOnlyItsOwnMachineAndTime(t *testing.T) {
 func TestNoticesTwoWritersOfADisk(t *testing.T) {
 	w := vmWorld(t, "at 5s ask-snapshot one before\nat 10s vm-terminates n3\nat 15s ask-rollback one before\nat 30s ask-checked n2", time.Minute)
 	deleted := w.cloud.vms[4]
-	if deleted.d.State != oned.StateActive || len(deleted.copiesOf()) > 0 {
+	if deleted.State != oned.StateActive || len(deleted.copiesOf()) > 0 {
 		t.Fatalf("a rollback turns back the database and not the VMs, but %s", w.cloud.standing(deleted))
 	}
 	moveByForce(t, w, deleted)
@@ -111,8 +112,8 @@ func TestNoticesAHostWithoutAgent(t *testing.T) {
 	w := vmWorld(t, "", 10*time.Second)
 	h := w.cloud.hosts[2]
 	h.agent = ""
-	w.cloud.mark(h, markLost, "yes")
-	w.cloud.mark(h, markLost, "")
+	w.cloud.db.Mark(&h.Host, onedtest.MarkLost, "yes")
+	w.cloud.db.Mark(&h.Host, onedtest.MarkLost, "")
 	wantBroken(t, w, "has no monitoring agent")
 }
 
@@ -149,7 +150,7 @@ func TestNoticesARunningVMThatIsCutOff(t *testing.T) {
 				w.cloud.block(pkgceph.HostBlock{Addresses: addressesOf(host)})
 			}
 			if c.hasMoved {
-				w.cloud.moveTo(g, w.names["n1"])
+				w.cloud.db.MoveTo(&g.VM, w.cloud.db.Host(0))
 			}
 			w.cloud.checkCutOff(g, g.copyOn(host))
 			if !c.isAllowed {
@@ -176,7 +177,7 @@ func TestLostDriverExcusesOnlyARecoveredVM(t *testing.T) {
 			g := w.cloud.vms[4]
 			g.lostWithHost = true
 			c.harm(w, g)
-			w.cloud.migrateLive(g, w.cloud.hosts[0])
+			w.cloud.db.MigrateLive(&g.VM, w.cloud.db.Host(0))
 			w.cloud.driverLost(g)
 			if g.byHand != c.want {
 				t.Errorf("the reason for an operator is %d, expected %d", g.byHand, c.want)

@@ -26,7 +26,7 @@ func vmCrashes(c *cloud, g *simVM, _ Act) func() {
 	setup, _ := opennebula.Restarts(c.w.raft.newest(), service(0))
 	return c.w.affect(!setup.CrashesSince.IsZero(), func() {
 		h := c.hostOf(g)
-		c.w.note(eventVM, "%s crashes on %s", g.name(), h.n.name)
+		c.w.note(eventVM, "%s crashes on %s", g.Name(), h.n.name)
 		crashed := g.copyOn(h.n)
 		g.copies = slices.DeleteFunc(g.copies, func(p *vmCopy) bool { return p == crashed })
 		g.hasCrashed = true
@@ -38,7 +38,7 @@ func vmCrashes(c *cloud, g *simVM, _ Act) func() {
 // vmShutsDown is a user who shuts the VM down from inside, and starts it again later.
 func vmShutsDown(c *cloud, g *simVM, _ Act) func() {
 	h := c.hostOf(g)
-	c.w.note(eventVM, "%s is shut down from inside on %s", g.name(), h.n.name)
+	c.w.note(eventVM, "%s is shut down from inside on %s", g.Name(), h.n.name)
 	c.endCopy(g, h.n)
 	h.vmsDue = min(h.vmsDue, c.w.now+noticeDelay)
 	g.isOffOnPurpose = true
@@ -54,12 +54,12 @@ func vmShutsDown(c *cloud, g *simVM, _ Act) func() {
 // is lost soon after, or if it was itself starting or shutting down the VM.
 func (c *cloud) checkStartIsWanted(g *simVM) {
 	state := c.w.raft.newest()
-	loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), c.hosts[g.d.Placements[max(len(g.d.Placements)-2, 0)].HostID].n.name))
+	loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), c.hosts[g.Placements[max(len(g.Placements)-2, 0)].HostID].n.name))
 	own, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), c.hostOf(g).n.name))
-	isOfLoss := slices.Contains(slices.Concat(loss.Value.DownVMs(), own.Value.DownVMs()), g.id)
-	isOfPlan := c.w.plan() != "" || slices.Contains(c.stoppedByKeepone().All(), g.id)
+	isOfLoss := slices.Contains(slices.Concat(loss.Value.DownVMs(), own.Value.DownVMs()), g.ID)
+	isOfPlan := c.w.plan() != "" || slices.Contains(c.stoppedByKeepone().All(), g.ID)
 	if g.isOffOnPurpose && !isOfLoss && !isOfPlan && !g.lostWithHost {
-		c.w.checks.breaks("%s starts, and its user has shut it down", g.name())
+		c.w.checks.breaks("%s starts, and its user has shut it down", g.Name())
 	}
 	g.isOffOnPurpose = false
 }
@@ -79,12 +79,12 @@ func (c *cloud) hasReachedLimit(g *simVM) bool {
 
 // hasCrashedUnseen reports whether keepone can't have read the crash of a VM, because only its own programs on that machine can.
 func (c *cloud) hasCrashedUnseen(g *simVM) bool {
-	if !g.hasCrashed || slices.Contains(opennebula.CrashedOf(c.w.raft.newest(), service(0)).DownVMs(), g.id) {
+	if !g.hasCrashed || slices.Contains(opennebula.CrashedOf(c.w.raft.newest(), service(0)).DownVMs(), g.ID) {
 		return false
 	}
 	n := c.hostOf(g).n
 	isReadable := c.reaches(n) && (n.outside || n.prompt())
-	isNoticedByOpenNebula := g.d.State == oned.StatePoweroff
+	isNoticedByOpenNebula := g.State == oned.StatePoweroff
 	return !isReadable && (n.power || isNoticedByOpenNebula)
 }
 
@@ -92,12 +92,12 @@ func (h *cloudHost) logCrash(g *simVM, at time.Time) {
 	if h.crashes == nil {
 		h.crashes = map[int]libvirt.Crash{}
 	}
-	h.crashes[g.id] = libvirt.Crash{VM: g.id, At: at.UTC(), Since: libvirt.StillDown}
+	h.crashes[g.ID] = libvirt.Crash{VM: g.ID, At: at.UTC(), Since: libvirt.StillDown}
 }
 
 // logChange enters a start or an orderly end of the VM's process after a crash.
 func (h *cloudHost) logChange(g *simVM, isStart bool) {
-	crash, has := h.crashes[g.id]
+	crash, has := h.crashes[g.ID]
 	if !has {
 		return
 	}
@@ -106,7 +106,7 @@ func (h *cloudHost) logChange(g *simVM, isStart bool) {
 	} else {
 		crash.Since = libvirt.Ended
 	}
-	h.crashes[g.id] = crash
+	h.crashes[g.ID] = crash
 }
 
 func (h *cloudHost) listCrashes() []libvirt.Crash {

@@ -13,7 +13,7 @@ func (c *cloud) firstInspection(state *core.State) []core.Command {
 	}
 	var writes opennebula.Writes
 	for _, g := range c.vms {
-		writes.OnlyCeph = append(writes.OnlyCeph, g.id)
+		writes.OnlyCeph = append(writes.OnlyCeph, g.ID)
 	}
 	row, _ := opennebula.VMWrites.Put(state, string(service(0)), writes) // the value can be encoded
 	return []core.Command{row}

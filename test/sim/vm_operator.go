@@ -6,6 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
@@ -42,7 +43,7 @@ func (h handwork) excuse() excuse {
 func (c *cloud) driverLost(g *simVM) {
 	switch {
 	case g.byHand != noHandwork:
-	case slices.Contains(c.stoppedByKeepone().All(), g.id): // keepone has to finish what it has begun
+	case slices.Contains(c.stoppedByKeepone().All(), g.ID): // keepone has to finish what it has begun
 	case !g.lostWithHost:
 		g.byHand = afterLostDriver
 	}
@@ -59,7 +60,7 @@ func (c *cloud) watchTime() time.Duration {
 		return 0
 	}
 	stopped := c.stoppedByKeepone()
-	isDown := func(g *simVM) bool { return slices.Contains(stopped.All(), g.id) && !c.runsAsListed(g) }
+	isDown := func(g *simVM) bool { return slices.Contains(stopped.All(), g.ID) && !c.runsAsListed(g) }
 	if !stopped.IsDue() || slices.ContainsFunc(c.vms, isDown) {
 		return 0
 	}
@@ -110,7 +111,7 @@ func (c *cloud) mend() {
 			named = c.namedInStatus()
 		}
 		// After a rollback an operator needs no notice that a VM is not listed as running, or has other disks.
-		obvious := !g.byHand.needsNotice() || (g.byHand == afterRollback && (!g.isIdle() || g.runsOn(c.hostOf(g).n)))
+		obvious := !g.byHand.needsNotice() || (g.byHand == afterRollback && (!g.IsIdle() || g.runsOn(c.hostOf(g).n)))
 		if g.terminated && !g.deleted {
 			w.excused.use(excuseLostDriver)
 			c.terminateByHand(g)
@@ -122,12 +123,12 @@ func (c *cloud) mend() {
 }
 
 func (c *cloud) mendHost(h *cloudHost) {
-	awaitsReport := h.state == oned.HostError || (h.state == oned.HostInit && h.initByRollback)
+	awaitsReport := h.State == oned.HostError || (h.State == oned.HostInit && h.initByRollback)
 	switch {
-	case h.n.outside && h.n.belied && h.hasMark(markLost):
+	case h.n.outside && h.n.belied && h.HasMark(onedtest.MarkLost):
 		c.w.excused.use(excuseLie)
 		h.n.cut() // it runs although it was proven off: only its next boot counts
-	case awaitsReport && !h.hasMark(markLost) && c.reaches(h.n):
+	case awaitsReport && !h.HasMark(onedtest.MarkLost) && c.reaches(h.n):
 		c.w.excused.use(excuseSlowMonitoring)
 		c.startAgent(h) // OpenNebula itself would need up to ten minutes
 	}
@@ -136,41 +137,41 @@ func (c *cloud) mendHost(h *cloudHost) {
 // mendVM shuts down the copies that the database does not know, or whose disks delay the comparison, and then starts the VM or deletes it again.
 func (c *cloud) mendVM(state *core.State, g *simVM) {
 	h := c.hostOf(g)
-	isUnlisted := func(disk string) bool { return !slices.Contains(g.d.Needs.Images, disk) }
+	isUnlisted := func(disk string) bool { return !slices.Contains(g.Needs.Images, disk) }
 	own := g.copyOn(h.n)
 	delaysComparison := state.Services[service(0)].IsTurnedBack() && own != nil && slices.ContainsFunc(own.disks, isUnlisted)
 	for _, other := range c.hosts {
 		other.dropDeployments(g)
-		if (other != h || g.d.State == oned.StateDone || delaysComparison) && g.runsOn(other.n) {
-			c.w.say("an operator shuts %s down on %s", g.name(), other.n.name)
+		if (other != h || g.State == oned.StateDone || delaysComparison) && g.runsOn(other.n) {
+			c.w.say("an operator shuts %s down on %s", g.Name(), other.n.name)
 			c.endCopy(g, other.n)
 		}
 	}
 	// A machine needs minutes to boot, in which keepone sees that it is on. An operator can start nothing before.
-	hostIsBack := c.reaches(h.n) && !c.w.ceph.blocksMachine(h.n) && !h.hasMark(markLost) && state.Nodes[h.n.name].State != core.NodeFenced
-	isDrained := h.hasMark(markDrained) || state.Nodes[h.n.name].Standby
+	hostIsBack := c.reaches(h.n) && !c.w.ceph.blocksMachine(h.n) && !h.HasMark(onedtest.MarkLost) && state.Nodes[h.n.name].State != core.NodeFenced
+	isDrained := h.HasMark(onedtest.MarkDrained) || state.Nodes[h.n.name].Standby
 	switch {
 	case state.Services[service(0)].TurnedBack.Pending():
 	case g.terminated:
 		c.terminateByHand(g)
 	case hostIsBack && (!isDrained || g.runsOn(h.n)):
-		c.w.say("an operator starts %s on %s", g.name(), h.n.name)
+		c.w.say("an operator starts %s on %s", g.Name(), h.n.name)
 		if p := g.copyOn(h.n); p != nil {
 			g.setDisks(p.disks)
 		}
-		g.setDisks(slices.DeleteFunc(slices.Clone(g.d.Needs.Images), func(disk string) bool { return c.writerOf(disk, g) != nil }))
+		g.setDisks(slices.DeleteFunc(slices.Clone(g.Needs.Images), func(disk string) bool { return c.writerOf(disk, g) != nil }))
 		c.put(g, h.n)
-		g.d.Resched = false
+		g.Resched = false
 	}
 }
 
 func (c *cloud) terminateByHand(g *simVM) {
-	c.w.say("an operator deletes %s", g.name())
+	c.w.say("an operator deletes %s", g.Name())
 	for _, h := range c.hosts {
 		h.dropDeployments(g)
 		c.endCopy(g, h.n)
 	}
-	c.remove(g)
+	c.db.Remove(&g.VM)
 }
 
 // endEpisode is called when everything has settled. The users unlock their VMs then.
@@ -179,7 +180,7 @@ func (c *cloud) endEpisode() {
 		return
 	}
 	for _, g := range c.vms {
-		g.lock, g.d.Lock = oned.Unlocked, oned.Unlocked
+		g.lock, g.Lock = oned.Unlocked, oned.Unlocked
 		g.writesOutsideCeph = false
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
@@ -51,31 +52,31 @@ func ofVM(do func(c *cloud, g *simVM, a Act) (repair func())) func(*World, *node
 
 // vmRestarts is a user who powers a VM off and starts it.
 func vmRestarts(c *cloud, g *simVM, _ Act) func() {
-	return c.w.affect(g.permits(oned.LockManage) == nil && !c.isGateClosed(), func() {
+	return c.w.affect(g.Permits(oned.LockManage) == nil && !c.isGateClosed(), func() {
 		c.endCopy(g, c.hostOf(g).n)
-		g.rest(oned.StatePoweroff)
-		c.resume(g, slowOperation)
+		g.Rest(oned.StatePoweroff)
+		c.db.Resume(&g.VM, slowOperation)
 	})
 }
 
 // vmEnds is a host that ends a VM and reports that, as during its shutdown.
 func vmEnds(c *cloud, g *simVM, _ Act) func() {
 	c.endCopy(g, c.hostOf(g).n)
-	c.reported(g, false)
+	c.db.Reported(&g.VM, false)
 	return nil
 }
 
 func vmBackup(c *cloud, g *simVM, _ Act) func() {
-	g.set(lcmBackup)
-	c.drive(g, c.hostOf(g), slowOperation, func(*node) bool { return true }, func(bool) { g.set(oned.LCMRunning) })
+	g.Set(onedtest.LCMBackup)
+	c.drive(g, c.hostOf(g), slowOperation, func(*node) bool { return true }, func(bool) { g.Set(oned.LCMRunning) })
 	return nil
 }
 
 // vmMigrates is a live migration to the next machine.
 func vmMigrates(c *cloud, g *simVM, _ Act) func() {
-	to := c.hosts[(g.last().HostID+1)%len(c.hosts)]
-	possible := !to.n.witness && to.state == oned.HostMonitored && g.permits(oned.LockAdmin) == nil
-	return c.w.affect(possible, func() { c.migrateLive(g, to) })
+	to := c.hosts[(g.Current().HostID+1)%len(c.hosts)]
+	possible := !to.n.witness && to.State == oned.HostMonitored && g.Permits(oned.LockAdmin) == nil
+	return c.w.affect(possible, func() { c.db.MigrateLive(&g.VM, &to.Host) })
 }
 
 // vmLocked is `onevm lock`. The lock stays until the cluster has settled after the episode.
@@ -85,7 +86,7 @@ func vmLocked(c *cloud, g *simVM, a Act) func() {
 	if at := slices.IndexFunc(levels, func(l oned.Lock) bool { return l.String() == a.Value }); at >= 0 {
 		level = levels[at]
 	}
-	return c.w.affect(g.lock == oned.Unlocked, func() { g.lock, g.d.Lock = level, level })
+	return c.w.affect(g.lock == oned.Unlocked, func() { g.lock, g.Lock = level, level })
 }
 
 // vmTerminates is `onevm terminate`. Half of the VMs always remain, for the later episodes.
@@ -96,27 +97,26 @@ func vmTerminates(c *cloud, g *simVM, _ Act) func() {
 			gone++
 		}
 	}
-	return c.w.affect(gone < len(c.vms)/2 && g.permits(oned.LockManage) == nil, func() {
+	return c.w.affect(gone < len(c.vms)/2 && g.Permits(oned.LockManage) == nil, func() {
 		g.terminated = true
-		c.terminate(g)
+		c.db.Terminate(&g.VM)
 	})
 }
 
-// remove completes the end of a VM. Its user then attaches its disks to another VM.
-func (c *cloud) remove(g *simVM) {
-	g.rest(oned.StateDone)
+// passDisksOn gives the disks of a VM that has been deleted to another one.
+func (c *cloud) passDisksOn(g *simVM) {
 	if g.deleted || len(g.copiesOf()) > 0 {
 		return
 	}
 	g.deleted = true
 	if heir := c.heirOf(g); heir != nil {
-		c.attach(heir, g.d.Needs.Images)
+		c.attach(heir, g.Needs.Images)
 	}
 }
 
 // vmGivesDisks is a user who detaches the disks of a VM that runs, and attaches them to another one.
 func vmGivesDisks(c *cloud, g *simVM, _ Act) func() {
-	heir, disks := c.heirOf(g), g.d.Needs.Images
+	heir, disks := c.heirOf(g), g.Needs.Images
 	return c.w.affect(heir != nil && len(disks) > 0 && !c.isGateClosed(), func() {
 		c.closeDisks(g.copyOn(c.hostOf(g).n))
 		g.setDisks(nil)
@@ -140,8 +140,8 @@ func (c *cloud) attach(g *simVM, disks []string) {
 		if c.writerOf(disk, nil) != nil {
 			continue
 		}
-		c.w.note(eventVM, "%s gets %s", g.name(), disk)
-		g.setDisks(append(slices.Clone(g.d.Needs.Images), disk))
+		c.w.note(eventVM, "%s gets %s", g.Name(), disk)
+		g.setDisks(append(slices.Clone(g.Needs.Images), disk))
 		c.open(g, g.copyOn(c.hostOf(g).n), disk)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
@@ -34,11 +35,9 @@ const (
 	eventBlocklist = "blocklist"  // the addresses of a machine are added or removed
 )
 
-// simVM is a VM. A rollback turns back only d.
+// simVM is a VM. A rollback turns back only its Details.
 type simVM struct {
-	id   int
-	d    oned.Details // as the database has it
-	turn int          // grows with each change of its state
+	onedtest.VM
 
 	copies []*vmCopy // its processes, also those that have ended with their machines
 	broken bool      // each start fails
@@ -83,13 +82,11 @@ type vmDisk struct {
 
 func (p *vmCopy) runs() bool { return p.n.power && p.n.life == p.life }
 
-func (g *simVM) name() string { return fmt.Sprint("vm", g.id) }
-
 // setDisks sets the VM's disks in the database. All disks are persistent.
 func (g *simVM) setDisks(disks []string) {
-	g.d.Needs.Images, g.d.Needs.Persistent = disks, nil
+	g.Needs.Images, g.Needs.Persistent = disks, nil
 	for _, disk := range disks {
-		g.d.Needs.Persistent = append(g.d.Needs.Persistent, oned.PersistentDisk{Source: disk, File: "disk.0"})
+		g.Needs.Persistent = append(g.Needs.Persistent, oned.PersistentDisk{Source: disk, File: "disk.0"})
 	}
 }
 
@@ -117,11 +114,11 @@ func (g *simVM) copiesOf() (on []core.NodeName) {
 
 // put makes a VM run on a machine at once, and nowhere else.
 func (c *cloud) put(g *simVM, n *node) {
-	c.moveTo(g, n)
-	g.last().Run = c.w.wall()
-	g.set(oned.LCMRunning)
+	c.db.MoveTo(&g.VM, &c.hosts[n.id].Host)
+	g.Current().Run = c.w.wall()
+	g.Set(oned.LCMRunning)
 	g.copies = nil
-	c.addCopy(g, n, g.d.Needs.Images)
+	c.addCopy(g, n, g.Needs.Images)
 }
 
 func (c *cloud) addCopy(g *simVM, n *node, disks []string) *vmCopy {
@@ -178,34 +175,34 @@ func (c *cloud) start(g *simVM, n *node) bool {
 	if g.runsOn(n) {
 		return false
 	}
-	if len(g.d.Needs.Images) > 0 && c.w.ceph.blocksMachine(n) {
-		g.d.Message = "Ceph refuses its host"
-		c.w.note(eventVM, "%s can't open its disks on %s", g.name(), n.name)
+	if len(g.Needs.Images) > 0 && c.w.ceph.blocksMachine(n) {
+		g.Message = "Ceph refuses its host"
+		c.w.note(eventVM, "%s can't open its disks on %s", g.Name(), n.name)
 		return false
 	}
 	if c.lackNetwork[n] {
-		g.d.Message = "its network has no device on this host"
+		g.Message = "its network has no device on this host"
 		g.byHand = afterFailedStart
-		c.w.note(eventVM, "%s fails to start on %s", g.name(), n.name)
+		c.w.note(eventVM, "%s fails to start on %s", g.Name(), n.name)
 		return false
 	}
 	if g.broken {
-		g.d.Message = "its image is damaged"
+		g.Message = "its image is damaged"
 		g.byHand = afterFailedStart
-		c.w.note(eventVM, "%s fails to start on %s", g.name(), n.name)
+		c.w.note(eventVM, "%s fails to start on %s", g.Name(), n.name)
 		return false
 	}
 	c.checkStart(g, n)
 	c.checkStartIsWanted(g)
 	c.noteRestart(g)
 	waits := ""
-	for _, name := range g.d.Needs.Images {
+	for _, name := range g.Needs.Images {
 		if disk := c.disks[name]; disk.owner != "" && !disk.cut && !c.w.ceph.banned(disk.owner) {
 			waits = ", and waits for its lock"
 		}
 	}
-	c.w.note(eventVM, "%s starts on %s%s", g.name(), n.name, waits)
-	c.addCopy(g, n, g.d.Needs.Images)
+	c.w.note(eventVM, "%s starts on %s%s", g.Name(), n.name, waits)
+	c.addCopy(g, n, g.Needs.Images)
 	return true
 }
 
@@ -293,7 +290,7 @@ func (d *daemon) listVMs(ctx context.Context) ([]libvirt.VM, error) {
 	var all []libvirt.VM
 	for _, g := range c.vms {
 		if p := g.copyOn(d.n); p != nil {
-			all = append(all, libvirt.VM{ID: g.id, Name: g.name(), Disks: &libvirt.Disks{Sources: p.sources()}})
+			all = append(all, libvirt.VM{ID: g.ID, Name: g.Name(), Disks: &libvirt.Disks{Sources: p.sources()}})
 		}
 	}
 	return all, nil
@@ -307,10 +304,10 @@ func (c *cloud) describeDomains(n *node, script string) string {
 	var b strings.Builder
 	for _, g := range c.vms {
 		p := g.copyOn(n)
-		if p == nil || !strings.Contains(script, fmt.Sprintf("dumpxml one-%d;", g.id)) {
+		if p == nil || !strings.Contains(script, fmt.Sprintf("dumpxml one-%d;", g.ID)) {
 			continue
 		}
-		fmt.Fprintf(&b, "<domain><name>one-%d</name>", g.id)
+		fmt.Fprintf(&b, "<domain><name>one-%d</name>", g.ID)
 		for _, disk := range p.sources() {
 			fmt.Fprintf(&b, "<source protocol='rbd' name='%s'/>", disk)
 		}
@@ -325,7 +322,7 @@ func (c *cloud) dumpDomains(n *node) string {
 	out := gzip.NewWriter(&packed)
 	for _, g := range c.vms {
 		if p := g.copyOn(n); p != nil {
-			fmt.Fprintf(out, "<domain><name>one-%d</name><devices>", g.id)
+			fmt.Fprintf(out, "<domain><name>one-%d</name><devices>", g.ID)
 			for _, disk := range p.disks {
 				fmt.Fprintf(out, "<disk type='network'><source protocol='rbd' name='%s'/></disk>", disk)
 			}
@@ -349,7 +346,7 @@ func (c *cloud) askLibvirt(ctx context.Context, n *node) (libvirt.Domains, error
 	all := libvirt.Domains{}
 	for _, g := range c.vms {
 		if g.runsOn(n) {
-			all[g.id] = false
+			all[g.ID] = false
 		}
 	}
 	return all, nil
@@ -408,8 +405,8 @@ func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int,
 	_, afterEcho, _ := strings.Cut(script, "echo ")
 	output, _, _ = strings.Cut(afterEcho, ";")
 	for _, g := range c.vms {
-		if domains.Has(g.id) {
-			output += fmt.Sprintf("\none-%d", g.id)
+		if domains.Has(g.ID) {
+			output += fmt.Sprintf("\none-%d", g.ID)
 		}
 	}
 	return 0, output

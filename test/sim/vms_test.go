@@ -13,7 +13,7 @@ func TestNextHolderLocksTheVMAgain(t *testing.T) {
 	cutWhenUnlocked := func(w *World) {
 		var watch func()
 		watch = func() {
-			if w.cloud.vms[4].d.Lock != oned.Unlocked {
+			if w.cloud.vms[4].Lock != oned.Unlocked {
 				w.at(time.Millisecond, watch)
 				return
 			}
@@ -31,7 +31,7 @@ run 60s`, cutWhenUnlocked)
 	if e, _ := p.first(0, eventCloud, "vm4 is locked"); cutAt == 0 || e.At <= cutAt {
 		t.Errorf("the holder was lost at %s, and the VM was locked again at %s", cutAt, e.At)
 	}
-	if lock := p.cloud.vms[4].d.Lock; lock != oned.LockManage {
+	if lock := p.cloud.vms[4].Lock; lock != oned.LockManage {
 		t.Errorf("vm4 has the lock %s", lock)
 	}
 	p.wantEachVMOnce()

@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
@@ -32,27 +33,30 @@ func newEvacuation(s *Server) *evacuation {
 // are read one after the other, so they may disagree.
 func TestVMsThatNeedANode(t *testing.T) {
 	for name, c := range map[string]struct {
-		vm            accesstest.VM
+		hosts         []int // of its history
+		lcm           int
 		counted       bool // the host's list has it, although it is elsewhere
+		uncounted     bool
 		needs, moving bool
 	}{
-		"it runs there":                {vm: accesstest.VM{Host: 3, LCM: oned.LCMRunning}, needs: true},
-		"it has just started there":    {vm: accesstest.VM{Host: 3, LCM: oned.LCMRunning, Uncounted: true}, needs: true},
-		"it runs elsewhere":            {vm: accesstest.VM{Host: 2, LCM: oned.LCMRunning}},
-		"it has left":                  {vm: accesstest.VM{Host: 2, Before: 3, LCM: oned.LCMRunning}},
-		"the host still counts it":     {vm: accesstest.VM{Host: 2, Before: 1, LCM: accesstest.LCMMigrate}, counted: true, needs: true, moving: true},
-		"its files are being copied":   {vm: accesstest.VM{Host: 2, Before: 3, LCM: accesstest.LCMMigrate}, needs: true, moving: true},
-		"it is arriving":               {vm: accesstest.VM{Host: 3, Before: 2, LCM: accesstest.LCMMigrate, Uncounted: true}, needs: true, moving: true},
-		"its migration has failed":     {vm: accesstest.VM{Host: 2, Before: 3, LCM: accesstest.LCMMigrateFailure}, needs: true},
-		"it moves between other hosts": {vm: accesstest.VM{Host: 2, Before: 1, LCM: accesstest.LCMMigrate}},
-		"it has had no earlier host":   {vm: accesstest.VM{Host: 2, LCM: accesstest.LCMMigrate}},
+		"it runs there":                {hosts: []int{3}, lcm: oned.LCMRunning, needs: true},
+		"it has just started there":    {hosts: []int{3}, lcm: oned.LCMRunning, uncounted: true, needs: true},
+		"it runs elsewhere":            {hosts: []int{2}, lcm: oned.LCMRunning},
+		"it has left":                  {hosts: []int{3, 2}, lcm: oned.LCMRunning},
+		"the host still counts it":     {hosts: []int{1, 2}, lcm: onedtest.LCMMigrate, counted: true, needs: true, moving: true},
+		"its files are being copied":   {hosts: []int{3, 2}, lcm: onedtest.LCMMigrate, needs: true, moving: true},
+		"it is arriving":               {hosts: []int{2, 3}, lcm: onedtest.LCMMigrate, uncounted: true, needs: true, moving: true},
+		"its migration has failed":     {hosts: []int{3, 2}, lcm: onedtest.LCMMigrateFailure, needs: true},
+		"it moves between other hosts": {hosts: []int{1, 2}, lcm: onedtest.LCMMigrate},
+		"it has had no earlier host":   {hosts: []int{2}, lcm: onedtest.LCMMigrate},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
-			c.vm.ID, c.vm.State = 1, oned.StateActive
-			cloud.VMs = []*accesstest.VM{&c.vm}
+			vm := cloud.Add(3, c.lcm)
+			cloud.Put(vm, c.lcm, c.hosts...)
+			vm.IsUncounted = c.uncounted
 			if c.counted {
-				cloud.Host(3).Counting = []int{1}
+				cloud.Host(3).AlsoCounts = []int{1}
 			}
 			leaving := accesstest.Must(newEvacuation(s).listVMs(t.Context()))
 			if (len(leaving) == 1) != c.needs || (c.needs && leaving[0].moving != c.moving) {
@@ -66,7 +70,7 @@ func TestVMsThatNeedANode(t *testing.T) {
 func TestEvacuationStopsAtAFailure(t *testing.T) {
 	prepare := func(t *testing.T) (*Server, *accesstest.Oned) {
 		s, _, cloud := newCloud(t, "")
-		cloud.Add(2, accesstest.LCMMigrate)
+		cloud.Add(2, onedtest.LCMMigrate)
 		return s, cloud
 	}
 	accesstest.BreakEachStep(t, func(t *testing.T) (*access.Daemon, *accesstest.Oned, func() error) {
@@ -248,12 +252,12 @@ func TestEvacuationWaitsWhileVMsMove(t *testing.T) {
 	}{
 		"nothing moves": {func(*Server, *accesstest.Oned) {}, stuckTimeout},
 		"one VM leaves": {func(_ *Server, o *accesstest.Oned) {
-			vm := o.Add(3, accesstest.LCMBoot)
-			vm.At, vm.Then = time.Now().Add(progressAt), func() { vm.State = oned.StatePoweroff }
+			vm := o.Add(3, oned.LCMBoot)
+			o.After(progressAt, func() { vm.State = oned.StatePoweroff })
 		}, progressAt + stuckTimeout},
 		"a migration runs, and then fails": {func(_ *Server, o *accesstest.Oned) {
-			vm := o.Add(3, accesstest.LCMMigrate)
-			vm.At, vm.Then = time.Now().Add(progressAt), func() { vm.LCM = accesstest.LCMMigrateFailure }
+			vm := o.Add(3, onedtest.LCMMigrate)
+			o.After(progressAt, func() { vm.LCM = onedtest.LCMMigrateFailure })
 		}, progressAt + stuckTimeout},
 		"the operator repeats a drain that was stuck": {func(s *Server, _ *accesstest.Oned) {
 			earlier := newEvacuation(s).evacuationRecord
@@ -264,7 +268,7 @@ func TestEvacuationWaitsWhileVMsMove(t *testing.T) {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
 			cloud.Takes = 5 * time.Second // so that there are few rounds
-			cloud.Add(3, accesstest.LCMBoot)
+			cloud.Add(3, oned.LCMBoot)
 			c.change(s, cloud)
 			began := time.Now()
 			accesstest.Must(evacuate(t.Context(), s, time.Hour))
@@ -282,8 +286,8 @@ func TestWhichVMsAreMigrated(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		log := accesstest.CaptureLog(s.Daemon)
 		cloud.Host(3).State = oned.HostDisabled
-		cloud.Add(3, accesstest.LCMBoot)
-		cloud.Add(3, oned.LCMRunning).Pinned = "no capacity"
+		cloud.Add(3, oned.LCMBoot)
+		cloud.Add(3, oned.LCMRunning).Unplaceable = "no capacity"
 		cloud.Add(3, oned.LCMRunning).Lock = oned.LockUse
 		accesstest.Must(evacuate(t.Context(), s, 70*time.Second))
 		accesstest.Expect(t, cloud.Taken(), nil, "vm.migrate 2 2 1 1 -1 0", "vm.migrate 3 2 1 1 -1 0", "vm.action resched 2", "vm.migrate 3 2 1 1 -1 0")
@@ -307,21 +311,21 @@ func TestLockedVMIsTriedOnce(t *testing.T) {
 // TestWhyAVMIsStuck: a reason makes a roll give up, so a VM that may still move has none.
 func TestWhyAVMIsStuck(t *testing.T) {
 	for name, c := range map[string]struct {
-		vm       accesstest.VM
+		vm       oned.Details
 		failing  string // at the start of the evacuation
 		thenFail string
 		want     string
 	}{
-		"locked after the order":      {vm: accesstest.VM{LCM: oned.LCMRunning, Lock: oned.LockUse, Resched: true, Pinned: "no capacity"}},
-		"locked during its migration": {vm: accesstest.VM{LCM: accesstest.LCMMigrate, Lock: oned.LockUse}},
-		"failed without a message":    {vm: accesstest.VM{LCM: accesstest.LCMMigrateFailure}, want: "does not migrate a VM in state PROLOG_MIGRATE_FAILURE"},
-		"an error of unknown age":     {vm: accesstest.VM{LCM: oned.LCMRunning, Failure: "a snapshot has failed"}, failing: "one.vm.info"},
-		"its details can't be read":   {vm: accesstest.VM{LCM: oned.LCMRunning}, thenFail: "one.vm.info", want: accesstest.ErrBroken.Error()},
+		"locked after the order":      {vm: oned.Details{LCM: oned.LCMRunning, Lock: oned.LockUse, Resched: true}},
+		"locked during its migration": {vm: oned.Details{LCM: onedtest.LCMMigrate, Lock: oned.LockUse}},
+		"failed without a message":    {vm: oned.Details{LCM: onedtest.LCMMigrateFailure}, want: "does not migrate a VM in state PROLOG_MIGRATE_FAILURE"},
+		"an error of unknown age":     {vm: oned.Details{LCM: oned.LCMRunning, Message: "a snapshot has failed"}, failing: "one.vm.info"},
+		"its details can't be read":   {vm: oned.Details{LCM: oned.LCMRunning}, thenFail: "one.vm.info", want: accesstest.ErrBroken.Error()},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
-			c.vm.ID, c.vm.State, c.vm.Host = 1, oned.StateActive, 3
-			cloud.VMs = []*accesstest.VM{&c.vm}
+			vm := cloud.Add(3, c.vm.LCM)
+			vm.Lock, vm.Resched, vm.Message, vm.Unplaceable = c.vm.Lock, c.vm.Resched, c.vm.Message, "no capacity"
 			e, steps := newEvacuation(s), accesstest.WatchSteps(s.Daemon, cloud)
 			leaving := accesstest.Must(e.listVMs(t.Context()))
 			steps.Fail(c.failing)
@@ -338,11 +342,11 @@ func TestRemovedMessageDoesNotHideAStuckVM(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		vm := cloud.Add(3, oned.LCMRunning)
-		vm.Failure = "a snapshot has failed"
+		vm.Message = "a snapshot has failed"
 		e := newEvacuation(s)
 		e.live[vm.ID] = liveImpossible
 		e.noteOldMessage(t.Context(), vm.ID)
-		cloud.Change(func() { vm.Failure = "" })
+		cloud.Change(func() { vm.Message = "" })
 		time.Sleep(stuckTimeout + time.Second)
 		if got := e.whyStuck(t.Context(), accesstest.Must(e.listVMs(t.Context()))[0]); !strings.Contains(got, "scheduler has not moved it") {
 			t.Errorf("%q", got)

@@ -91,7 +91,7 @@ func TestVMsThatStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Add(3, 3)
-		cloud.Add(3, 3).Pinned = "No host meets SCHED_REQUIREMENTS"
+		cloud.Add(3, 3).Unplaceable = "No host meets SCHED_REQUIREMENTS"
 		cloud.Add(3, 16)
 		began := time.Now()
 		moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Hour}, requeststest.Ignore)
@@ -114,11 +114,11 @@ func TestVMsWaitForScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		vm := cloud.Add(3, 3)
-		vm.Pinned = "a migration has failed"
+		vm.Unplaceable = "a migration has failed"
 		time.AfterFunc(5*time.Minute+20*time.Second, func() {
 			cloud.Mu.Lock()
 			defer cloud.Mu.Unlock()
-			vm.Pinned = ""
+			vm.Unplaceable = ""
 		})
 		if moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Hour}, requeststest.Ignore); err != nil || moved.Moved != 1 || len(moved.Left) > 0 {
 			t.Errorf("%+v, %v", moved, err)
@@ -131,12 +131,12 @@ func TestUndrainAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		vm := cloud.Add(3, 3)
-		vm.Pinned = "No host meets SCHED_REQUIREMENTS"
+		vm.Unplaceable = "No host meets SCHED_REQUIREMENTS"
 		if moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Minute}, requeststest.Ignore); err != nil || len(moved.Left) != 1 {
 			t.Fatalf("%+v, %v", moved, err)
 		}
 		cluster.Request(t, s.Daemon, core.RequestUndrain)
-		vm.Pinned = ""
+		vm.Unplaceable = ""
 		time.Sleep(time.Minute)
 		if got, want := cloud.Where(), "n3 RUNNING"; got != want {
 			t.Errorf("VMs: %s, want %s", got, want)

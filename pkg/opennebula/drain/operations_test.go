@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 )
 
@@ -21,17 +22,17 @@ func TestMoveWaitsForOperations(t *testing.T) {
 		interrupted string
 	}{
 		"a VM runs":                  {lcm: oned.LCMRunning},
-		"an operation has failed":    {lcm: accesstest.LCMBootFailure},
-		"a deployment finishes":      {lcm: accesstest.LCMBoot, lasts: 5 * time.Second, waits: 5 * time.Second},
-		"a migration continues":      {lcm: accesstest.LCMMigrate, waits: operationsWait, interrupted: "operation on VM vm1 (MIGRATE): `keepone opennebula reconcile one`"},
-		"the front-end does not say": {lcm: accesstest.LCMBoot, isMute: true, waits: vmsTimeout},
+		"an operation has failed":    {lcm: onedtest.LCMBootFailure},
+		"a deployment finishes":      {lcm: oned.LCMBoot, lasts: 5 * time.Second, waits: 5 * time.Second},
+		"a migration continues":      {lcm: onedtest.LCMMigrate, waits: operationsWait, interrupted: "operation on VM vm1 (MIGRATE): `keepone opennebula reconcile one`"},
+		"the front-end does not say": {lcm: oned.LCMBoot, isMute: true, waits: vmsTimeout},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
 			vm := cloud.Add(3, c.lcm)
 			cloud.Mute = c.isMute
 			if c.lasts > 0 {
-				vm.At, vm.Then = time.Now().Add(c.lasts), func() { vm.LCM = oned.LCMRunning }
+				cloud.After(c.lasts, func() { vm.LCM = oned.LCMRunning })
 			}
 			began := time.Now()
 			answer, err := s.Do(t.Context(), accesstest.Root, api.Request{Kind: core.RequestSwitchover, Service: "one", NoWait: true}, requeststest.Ignore)
@@ -46,7 +47,7 @@ func TestMoveWaitsForOperations(t *testing.T) {
 func TestRefusedMoveDoesNotWait(t *testing.T) {
 	accesstest.InBubble(t, "", func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
-		cloud.Add(3, accesstest.LCMMigrate)
+		cloud.Add(3, onedtest.LCMMigrate)
 		began := time.Now()
 		_, err := s.Do(t.Context(), accesstest.Root, api.Request{Kind: core.RequestSwitchover, Service: "one", Node: "n9"}, requeststest.Ignore)
 		if err == nil || time.Since(began) > 0 {
@@ -59,7 +60,7 @@ func TestWaitingMoveCanEndWithoutAnEffect(t *testing.T) {
 	for _, want := range []string{"nothing was moved", "has moved while the switchover waited"} {
 		accesstest.InBubble(t, want, func(t *testing.T) {
 			s, cluster, cloud := newCloud(t, "")
-			cloud.Add(3, accesstest.LCMMigrate)
+			cloud.Add(3, onedtest.LCMMigrate)
 			ctx := t.Context()
 			if want == "nothing was moved" {
 				ctx = accesstest.Within(t, 3*time.Second)

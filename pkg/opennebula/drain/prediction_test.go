@@ -91,7 +91,7 @@ func TestPredictionNeedsEveryFrontEndThatIsNotStopped(t *testing.T) {
 func TestExceptedVMStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
-		stays, leaves := cloud.Add(3, accesstest.LCMBoot), cloud.Add(3, accesstest.LCMBoot)
+		stays, leaves := cloud.Add(3, oned.LCMBoot), cloud.Add(3, oned.LCMBoot)
 		moved, err := s.moveVMs(t.Context(), accesstest.Root, opennebula.MoveRequest{Node: "n3", For: time.Second, Except: []int{stays.ID}}, requeststest.Ignore)
 		if err != nil || len(moved.Left) != 1 || moved.Left[0].VM != leaves.ID || moved.Left[0].Service != "one" {
 			t.Errorf("%+v, %v", moved, err)

@@ -51,7 +51,7 @@ func TestOnlyAStuckVMHasAReason(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Hosts[1].State = oned.HostDisabled // so the scheduler moves nothing
 		vm := cloud.Add(3, 3)
-		vm.Failure = "an hour ago: a snapshot has failed"
+		vm.Message = "an hour ago: a snapshot has failed"
 		for began := time.Now(); time.Since(began) < stuckTimeout-2*round; {
 			if left := drainFor(t, s, round); left[0].Reason != "" {
 				t.Fatalf("after %s: %q", time.Since(began), left[0].Reason)
@@ -60,9 +60,9 @@ func TestOnlyAStuckVMHasAReason(t *testing.T) {
 		if left := drainFor(t, s, 3*round); !strings.HasPrefix(left[0].Reason, "OpenNebula's scheduler has not moved it for 7") {
 			t.Errorf("stuck: %q", left[0].Reason)
 		}
-		vm.Failure = "now: the migration has failed"
+		vm.Message = "now: the migration has failed"
 		for range 2 {
-			if left := drainFor(t, s, round); left[0].Reason != vm.Failure {
+			if left := drainFor(t, s, round); left[0].Reason != vm.Message {
 				t.Errorf("with a new error: %q", left[0].Reason)
 			}
 		}
@@ -79,7 +79,7 @@ func TestReasonsOfVMsThatDoNotRun(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Add(3, migrate)
 		cloud.Add(3, boot)
-		cloud.Add(3, bootFailure).Failure = "no such bridge"
+		cloud.Add(3, bootFailure).Message = "no such bridge"
 		left := drainFor(t, s, time.Minute)
 		if left[0].Reason != "" || left[1].Reason != "" || left[2].Reason != "no such bridge" {
 			t.Errorf("after a minute: %+v", left)
@@ -89,7 +89,7 @@ func TestReasonsOfVMsThatDoNotRun(t *testing.T) {
 			t.Errorf("a migration that hangs: %+v", left[0])
 		}
 		cloud.VMs[0].State = oned.StateDone
-		cloud.VMs[0].Host = 0
+
 		left = drainFor(t, s, time.Hour)
 		if left[0].Reason != "OpenNebula does not migrate a VM in state BOOT" {
 			t.Errorf("a start that hangs: %+v", left[0])
@@ -103,11 +103,11 @@ func TestVMThatWaitsForTheSchedulersNextRoundHasNoReason(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		cloud.Add(3, 3)
 		second := cloud.Add(3, 3)
-		second.Pinned = "Cannot dispatch VM to any Host"
+		second.Unplaceable = "Cannot dispatch VM to any Host"
 		if left := drainFor(t, s, schedulerRounds-5*time.Second); len(left) != 1 || left[0].Reason != "" {
 			t.Errorf("before the next round: %+v", left)
 		}
-		if left := drainFor(t, s, 2*schedulerRounds); len(left) != 1 || left[0].Reason != second.Pinned {
+		if left := drainFor(t, s, 2*schedulerRounds); len(left) != 1 || left[0].Reason != second.Unplaceable {
 			t.Errorf("after two rounds: %+v", left)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 )
@@ -22,7 +23,7 @@ func newRebooted(t *testing.T) (*monitored, *accesstest.Host) {
 	t.Helper()
 	m := newMonitored(t)
 	host := m.cloud.Hosts[2]
-	host.State, host.Mark = oned.HostDisabled, "yes"
+	host.State, host.Marks[onedtest.MarkDrained] = oned.HostDisabled, "yes"
 	host.NoAgent = true
 	m.cluster.Change(func(state *core.State) {
 		state.Machines = map[core.NodeName]core.Machine{"n3": {Booted: m.cluster.Now().Add(-10 * time.Minute)}}
@@ -108,7 +109,7 @@ func TestUndrainStopsAtAFailure(t *testing.T) {
 	accesstest.BreakEachStep(t, func(t *testing.T) (*access.Daemon, *accesstest.Oned, func() error) {
 		m, _ := newRebooted(t)
 		vm := m.cloud.Add(3, oned.LCMRunning)
-		vm.Resched, vm.Pinned = true, "no capacity"
+		vm.Resched, vm.Unplaceable = true, "no capacity"
 		return m.Daemon, m.cloud, func() error {
 			_, err := m.enableHostHere(t.Context(), "root", vmOrder{Service: "one", Node: "n3"}, requeststest.Silently)
 			return err
@@ -153,7 +154,7 @@ func TestUndrainCancelsOnlyItsMigrations(t *testing.T) {
 		cloud.Add(3, oned.LCMUnknown)
 		cloud.Add(3, oned.LCMRunning).State = oned.StatePoweroff
 		for _, vm := range cloud.VMs {
-			vm.Resched, vm.Pinned = true, "no capacity"
+			vm.Resched, vm.Unplaceable = true, "no capacity"
 		}
 		cloud.Add(3, oned.LCMRunning)
 		err := stayHere(t.Context(), accesstest.Must(s.Client("one")), 3)
@@ -215,7 +216,7 @@ func TestUndrainLeavesAHostThatWasEnabledDuringItsWait(t *testing.T) {
 		m.refuseLogins("n3")
 		m.enableHost(t.Context(), accesstest.Root, "n3")
 		synctest.Wait()
-		host.State, host.Mark = oned.HostMonitored, ""
+		host.State, host.Marks[onedtest.MarkDrained] = oned.HostMonitored, ""
 		m.refuseLogins()
 		time.Sleep(loginWait)
 		if got := m.cloud.Taken(); got != nil {

@@ -46,7 +46,7 @@ func TestHostsStayOn(t *testing.T) {
 				cluster.Change(func(state *core.State) {
 					state.Spec.Hosts = []core.HostSpec{{Name: "kvm1", BMC: &core.BMCSpec{}}}
 				})
-				cloud.Hosts = append(cloud.Hosts, &accesstest.Host{ID: 4, Name: "kvm1", State: oned.HostError, Dead: true})
+				cloud.AddHost("kvm1").Lose()
 				cloud.Add(4, 16)
 				c.change(cluster, cloud)
 				_, err := s.FenceHost(t.Context(), "one", "kvm1", requeststest.Silently)

@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
@@ -29,7 +30,7 @@ func TestNothingIsFencedWithoutNetwork(t *testing.T) {
 				cluster.Change(func(state *core.State) {
 					state.Spec.Hosts = []core.HostSpec{{Name: "kvm1", BMC: &core.BMCSpec{}}}
 				})
-				cloud.Hosts = append(cloud.Hosts, &accesstest.Host{ID: 4, Name: "kvm1", State: oned.HostError, Dead: true})
+				cloud.AddHost("kvm1").Lose()
 				cloud.Add(4, 16)
 				change(cluster, cloud)
 				ctx, end := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -136,7 +137,9 @@ func TestWhatTheStatusCounts(t *testing.T) {
 			o.Host(1).State, o.Host(1).Dead = oned.HostMonitored, false
 			o.VMs[0].LCM, o.VMs[1].LCM = oned.LCMRunning, oned.LCMRunning
 		}},
-		"a VM without an order": {mode: core.ReconcileAuto, left: 1, change: func(_ *accesstest.Cluster, o *accesstest.Oned) { o.VMs[0].Local = true }},
+		"a VM without an order": {mode: core.ReconcileAuto, left: 1, change: func(_ *accesstest.Cluster, o *accesstest.Oned) {
+			o.VMs[0].Current().Datastore = onedtest.LocalDatastore
+		}},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := newFencedCloud(t, c.mode)

@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
@@ -22,7 +23,7 @@ func heldCloud(t *testing.T) (*Server, *accesstest.Cluster, *accesstest.Oned) {
 	t.Helper()
 	s, cluster, cloud, _ := rolledBackCloud(t)
 	for _, host := range cloud.Hosts {
-		host.State, host.Held = oned.HostDisabled, "1"
+		host.State, host.Marks[onedtest.MarkHeld] = oned.HostDisabled, "1"
 	}
 	s.repairs.setHeld("one", cluster.State().Services["one"].Grant.Epoch)
 	return s, cluster, cloud
@@ -50,7 +51,7 @@ func TestWhichHostsAreHeld(t *testing.T) {
 			c.change(cluster)
 			steps := accesstest.WatchSteps(s.Daemon, cloud)
 			s.holdHosts(accesstest.Within(t, 10*holdEvery))
-			if cloud.Host(1).Held != "" || cloud.Host(2).Held != "" || (cloud.Host(3).State == oned.HostDisabled) != c.held {
+			if cloud.Host(1).Marks[onedtest.MarkHeld] != "" || cloud.Host(2).Marks[onedtest.MarkHeld] != "" || (cloud.Host(3).State == oned.HostDisabled) != c.held {
 				t.Errorf("did %q", cloud.Taken())
 			}
 			if attempts := steps.Take("client"); attempts > 1 {
@@ -141,15 +142,15 @@ func TestOrdersOfAConclusion(t *testing.T) {
 		"a VM waited for a host": {func(*accesstest.VM, *accesstest.Host) {}, []string{"vm.action hold 2", accesstest.SetEnabled, unmark}},
 		"a VM was created since": {func(vm *accesstest.VM, _ *accesstest.Host) { vm.Created = time.Now() }, []string{accesstest.SetEnabled, unmark}},
 		"a VM was to be migrated": {func(vm *accesstest.VM, _ *accesstest.Host) {
-			vm.State, vm.Host, vm.Resched, vm.Pinned = oned.StatePoweroff, 2, true, "no capacity"
+			vm.State, vm.Resched, vm.Placements = oned.StatePoweroff, true, []oned.Placement{{Host: "n2", HostID: 2}}
 		}, []string{"vm.action unresched 2", accesstest.SetEnabled, unmark}},
-		"the host was drained since":   {func(_ *accesstest.VM, h *accesstest.Host) { h.Mark = "yes" }, []string{"vm.action hold 2", unmark}},
+		"the host was drained since":   {func(_ *accesstest.VM, h *accesstest.Host) { h.Marks[onedtest.MarkDrained] = "yes" }, []string{"vm.action hold 2", unmark}},
 		"the host was set offline":     {func(_ *accesstest.VM, h *accesstest.Host) { h.State = oned.HostOffline }, []string{"vm.action hold 2", unmark}},
-		"the host was disabled before": {func(_ *accesstest.VM, h *accesstest.Host) { h.Held = "" }, []string{"vm.action hold 2"}},
+		"the host was disabled before": {func(_ *accesstest.VM, h *accesstest.Host) { h.Marks[onedtest.MarkHeld] = "" }, []string{"vm.action hold 2"}},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
 			s, _, cloud := heldCloud(t)
-			cloud.Host(1).Held, cloud.Host(2).Held = "", ""
+			cloud.Host(1).Marks[onedtest.MarkHeld], cloud.Host(2).Marks[onedtest.MarkHeld] = "", ""
 			c.change(cloud.VMs[1], cloud.Host(3))
 			_, err := repairOf(s).inspect(t.Context())
 			accesstest.Expect(t, cloud.Taken(), err, c.want...)

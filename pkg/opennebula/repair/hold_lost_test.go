@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 )
 
@@ -49,8 +50,8 @@ func TestHeldHostsWithoutAPendingComparison(t *testing.T) {
 				if turn.Pending() != c.wantPending || cloud.Hosts[1].State != c.wantState {
 					t.Errorf("the host is %s, and the service has %+v", cloud.Hosts[1].State, turn)
 				}
-				if isMarked := cloud.Hosts[1].Held != ""; isMarked != c.wantPending {
-					t.Errorf("the host has the mark %q", cloud.Hosts[1].Held)
+				if isMarked := cloud.Hosts[1].Marks[onedtest.MarkHeld] != ""; isMarked != c.wantPending {
+					t.Errorf("the host has the mark %q", cloud.Hosts[1].Marks[onedtest.MarkHeld])
 				}
 			})
 		})

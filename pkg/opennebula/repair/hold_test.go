@@ -19,6 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
@@ -73,8 +74,9 @@ func rolledBackCloud(t *testing.T) (*Server, *accesstest.Cluster, *accesstest.On
 		state.History = []core.Event{{ID: 1, Kind: core.EventGrant, Service: "one", Epoch: 8, At: state.Now.Add(-time.Minute)}}
 	})
 	moved, waits := cloud.Add(3, 0), cloud.Add(2, 0)
-	moved.State, moved.Ended = oned.StatePoweroff, time.Now().Add(-30*time.Second)
-	waits.State, waits.Host = oned.StatePending, 0
+	moved.State = oned.StatePoweroff
+	moved.Current().Action, moved.Current().RunEnd = oned.ActionMonitor, time.Now().Add(-30*time.Second)
+	waits.State, waits.Placements = oned.StatePending, nil
 	vms := &hypervisors{runs: map[core.NodeName][]libvirt.VM{}}
 	vms.listVMs(s)
 	return s, cluster, cloud, vms
@@ -153,7 +155,7 @@ func TestHoldIsCompleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud, vms := rolledBackCloud(t)
 		vms.set("n2", 1)
-		cloud.Hosts[1].Refuses, cloud.Hosts[2].Held = 1, "12345"
+		cloud.Hosts[1].Refuses, cloud.Hosts[2].Marks[onedtest.MarkHeld] = 1, "12345"
 		keep(t, s, 2*time.Second)
 		if cloud.Hosts[1].State != oned.HostDisabled || cloud.Hosts[2].State != oned.HostDisabled {
 			t.Errorf("hosts %v and %v", cloud.Hosts[1].State, cloud.Hosts[2].State)
@@ -185,7 +187,7 @@ func TestHoldDuringComparison(t *testing.T) {
 func TestHostsOutside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud, _ := rolledBackCloud(t)
-		cloud.Hosts = append(cloud.Hosts, &accesstest.Host{ID: 4, Name: "kvm7", State: oned.HostMonitored})
+		cloud.AddHost("kvm7")
 		answer, failure := "one-1\n", error(nil)
 		s.FrontEnds.Run = func(_ context.Context, _ core.ServiceName, _ oned.User, argv []string, _ io.Reader) (int, string, error) {
 			switch {
@@ -230,7 +232,7 @@ func TestMovedWhileAsking(t *testing.T) {
 		call := s.Call
 		s.Call = func(ctx context.Context, node core.NodeName, method string, req, resp any) error {
 			cloud.Mu.Lock()
-			vm.Host, vm.LCM = 3, oned.LCMRunning
+			cloud.Put(vm, oned.LCMRunning, 3)
 			cloud.Mu.Unlock()
 			return call(ctx, node, method, req, resp)
 		}

@@ -99,7 +99,7 @@ func TestFailedCommandIsReported(t *testing.T) {
 	for _, step := range []string{"core.AddEvent", "end logins", "one.vm.recover"} {
 		accesstest.InBubble(t, step, func(t *testing.T) {
 			s, _, cloud := newFencedCloud(t, "")
-			cloud.Add(1, accesstest.LCMBoot)
+			cloud.Add(1, oned.LCMBoot)
 			accesstest.WatchSteps(s.Daemon, cloud).Fail(step)
 			found, err := applyRepairs(t.Context(), s)
 			if orders := cloud.Taken(); err != nil || len(found.Findings) != 1 || orders != nil {
@@ -160,7 +160,7 @@ func TestRepairFencesOnlyHostsThatWereListed(t *testing.T) {
 		cloud.Add(1, oned.LCMRunning)
 		cloud.Host(1).State, cloud.Host(1).Dead = oned.HostMonitored, false
 		cluster.Live["n1"] = core.LiveOnline
-		cloud.Add(2, accesstest.LCMBoot)
+		cloud.Add(2, oned.LCMBoot)
 		accesstest.Intercept(s.Daemon, cloud, func(step string) error {
 			if step == "one.vm.recover" {
 				cloud.Change(func() { cloud.Host(1).Dead = true })
@@ -209,7 +209,7 @@ func TestWhenALostHostIsEnabled(t *testing.T) {
 		"nothing has changed":     {change: func(*accesstest.Cluster, *accesstest.VM) {}},
 		"the node has booted":     {change: setN1(core.NodeFenced, "new"), fails: changed},
 		"the node is heard again": {change: setN1(core.NodeOnline, "boot of n1"), fails: changed},
-		"the VM runs elsewhere":   {change: func(_ *accesstest.Cluster, vm *accesstest.VM) { vm.Host = 3 }, fails: changed},
+		"the VM runs elsewhere":   {change: func(_ *accesstest.Cluster, vm *accesstest.VM) { vm.Current().HostID = 3 }, fails: changed},
 		"the VM is powered off":   {change: func(_ *accesstest.Cluster, vm *accesstest.VM) { vm.State = oned.StatePoweroff }, fails: changed},
 		"the VMs can't be listed": {func(*accesstest.Cluster, *accesstest.VM) {}, "one.vmpool.info", accesstest.ErrBroken.Error()},
 	} {
@@ -232,7 +232,7 @@ func TestLoginsEndOnlyForAHostThatIsOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newFencedCloud(t, "")
 		cloud.Add(1, oned.LCMUnknown) // no operation hangs for it
-		cloud.Add(2, accesstest.LCMBoot)
+		cloud.Add(2, oned.LCMBoot)
 		steps := accesstest.WatchSteps(s.Daemon, cloud)
 		accesstest.Must(applyRepairs(t.Context(), s))
 		if orders := cloud.Taken(); len(orders) != 2 || steps.Take("end logins") > 0 {

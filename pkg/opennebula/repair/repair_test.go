@@ -15,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 	onecloud "github.com/keepone-ha/keepone/pkg/opennebula/cloud"
@@ -46,7 +47,7 @@ func TestReconcile(t *testing.T) {
 		cloud.Add(1, 16) // lost with n1
 		cloud.Add(1, 69) // was being backed up on n1
 		cloud.Add(2, 2)  // its start was interrupted
-		cloud.Add(1, 16).Local = true
+		cloud.Add(1, 16).Current().Datastore = onedtest.LocalDatastore
 		cloud.Add(3, 3)
 		list := func(apply bool) []string {
 			t.Helper()
@@ -64,13 +65,15 @@ func TestReconcile(t *testing.T) {
 			t.Fatalf("listing changes OpenNebula: %q", got)
 		}
 		want = []string{
-			"onevm resched 1: done", "onevm recover --failure 2: done", "onevm recover --retry 3: done", "onehost enable 1: done", ": wait", "onevm resume 4: operator",
+			"onevm resched 1: done", "onevm recover --failure 2: done", "onevm recover --retry 3: done", "onehost enable 1: done",
+			": wait", ": wait", // for the scheduler, and for the monitoring of n1
+			"onevm resume 4: operator",
 		}
 		if got := list(true); !reflect.DeepEqual(got, want) {
 			t.Errorf("applied %q, want %q", got, want)
 		}
 		time.Sleep(time.Minute) // OpenNebula notices that n1 is still away
-		if got, want := list(true), []string{"onevm resched 2: done", "onevm resume 4: operator"}; !reflect.DeepEqual(got, want) {
+		if got, want := list(true), []string{"onevm resched 2: done", ": wait", "onevm resume 4: operator"}; !reflect.DeepEqual(got, want) {
 			t.Errorf("applied %q, want %q", got, want)
 		}
 		time.Sleep(time.Minute)
@@ -107,11 +110,11 @@ func TestReconcileChanged(t *testing.T) {
 		if err != nil || len(found) != 1 {
 			t.Fatalf("%+v, %v", found, err)
 		}
-		vm.Host, vm.LCM = 3, 3 // the host hook was faster
+		cloud.Put(vm, oned.LCMRunning, 3) // the host hook was faster
 		if err := r.run(t.Context(), found[0]); !errors.Is(err, onecloud.ErrChanged) || cloud.Taken() != nil {
 			t.Fatalf("run = %v", err)
 		}
-		vm.Host, vm.LCM = 1, 16
+		cloud.Put(vm, oned.LCMUnknown, 1)
 		cluster.Change(func(state *core.State) {
 			accesstest.SetNode(state, core.Node{Name: "n1", State: core.NodeOnline, BootID: "new"})
 		})
@@ -149,7 +152,7 @@ func TestReconcileRecreate(t *testing.T) {
 		cluster.Change(func(state *core.State) { accesstest.Fenced(state, "n1", state.Now.Add(-30*time.Minute)) })
 		vm := cloud.Add(1, 1)
 		s.FrontEnds.Run = func(context.Context, core.ServiceName, oned.User, []string, io.Reader) (int, string, error) {
-			vm.Host, vm.LCM = 3, 3 // an operator was faster
+			cloud.Put(vm, oned.LCMRunning, 3) // an operator was faster
 			return 0, "", nil
 		}
 		found, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one", Apply: true}, requeststest.Ignore)
@@ -172,7 +175,7 @@ func TestReconcileFencesLast(t *testing.T) {
 		cloud.Add(1, 16)
 		cloud.Add(2, 1)
 		found, err := s.reconcile(t.Context(), accesstest.Root, opennebula.Reconcile{Service: "one", Apply: true}, requeststest.Ignore)
-		want := []string{"onevm recover --retry 2: done", "keepone fence n1: done", "onevm resched 1: done"}
+		want := []string{"onevm recover --retry 2: done", "keepone fence n1: done", "onevm resched 1: done", ": wait"} // for the scheduler
 		if err != nil || !reflect.DeepEqual(summary(found), want) {
 			t.Errorf("%q, %v, want %q", summary(found), err, want)
 		}
@@ -290,7 +293,7 @@ func TestReconcileReport(t *testing.T) {
 			t.Errorf("left = %+v", left)
 		}
 		cloud.Mu.Lock()
-		vm.Host, vm.LCM = 3, 3
+		cloud.Put(vm, oned.LCMRunning, 3)
 		cloud.Mu.Unlock()
 		time.Sleep(leftEvery + time.Minute)
 		if left := s.RepairsLeft()["one"]; left.Count != 0 || cloud.Taken() != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 )
@@ -115,7 +116,7 @@ func (m *memoryCloud) setFile(path string, change func(*oned.File)) {
 
 // addHook adds a hook of the operator that runs a command for a host in state ERROR.
 func (m *memoryCloud) addHook(name, command string) {
-	m.cloud.Hooks = append(m.cloud.Hooks, accesstest.HookDefinition(name)+strings.Replace(hookTemplate(1), "ft/host_error.rb", command, 1))
+	m.cloud.Hooks = append(m.cloud.Hooks, onedtest.HookDefinition(name)+strings.Replace(hookTemplate(1), "ft/host_error.rb", command, 1))
 }
 
 // checkOf returns the check with a name, or the zero value.

@@ -55,7 +55,7 @@ func TestLoginsThatHang(t *testing.T) {
 		m := newMemoryCloud(t)
 		m.results["ssh"] = accesstest.CommandResult{Hangs: true}
 		for id := 4; id <= 3*loginsAtOnce; id++ {
-			m.cloud.Hosts = append(m.cloud.Hosts, &accesstest.Host{ID: id, Name: fmt.Sprint("kvm", id), State: oned.HostMonitored})
+			m.cloud.AddHost(fmt.Sprint("kvm", id))
 		}
 		began := time.Now()
 		checks := accesstest.Must(m.checkUsable(t.Context(), "one")).Checks

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
@@ -70,7 +71,7 @@ func TestRepeatedSetup(t *testing.T) {
 		"nothing has changed": {change: func(*memoryCloud) {}},
 		"the same pause":      {change: func(*memoryCloud) {}, pause: new(defaultPause)},
 		"another pause": {
-			change: func(m *memoryCloud) { m.cloud.Hooks[0] = accesstest.HookDefinition(hookName) + hookTemplate(5) }, pause: new(1),
+			change: func(m *memoryCloud) { m.cloud.Hooks[0] = onedtest.HookDefinition(hookName) + hookTemplate(5) }, pause: new(1),
 			did: "Changed the hook keepone_host_error (0): it waits 1 minute for a host to come back.",
 		},
 		"only an unrelated hook is left": {

@@ -20,6 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
 )
 
@@ -125,11 +126,11 @@ func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "one.hostpool.info":
 		payload = "<HOST_POOL>" + f.hosts + "</HOST_POOL>"
 	case "one.hook.allocate":
-		f.hooks[f.next] = accesstest.HookXML(f.t, call.Strings[1])
+		f.hooks[f.next] = onedtest.HookXML(call.Strings[1])
 		payload = fmt.Sprint(f.next)
 		f.next++
 	case "one.hook.update":
-		f.hooks[call.Ints[0]] = "<NAME>" + hookName + "</NAME><TYPE>state</TYPE>" + accesstest.HookXML(f.t, call.Strings[1])
+		f.hooks[call.Ints[0]] = "<NAME>" + hookName + "</NAME><TYPE>state</TYPE>" + onedtest.HookXML(call.Strings[1])
 	case "one.hook.delete":
 		delete(f.hooks, call.Ints[0])
 	default:
@@ -225,7 +226,7 @@ func TestOtherGroup(t *testing.T) {
 // TestOperatorsHook: a hook of the operator is neither changed nor removed, and gets none beside it.
 func TestOperatorsHook(t *testing.T) {
 	f := newFake(t)
-	mine := accesstest.HookXML(t, "NAME = \"mine\"\nTYPE = \"state\"\n"+strings.Replace(hookTemplate(1), "-m", "-r -u", 1))
+	mine := onedtest.HookXML("NAME = \"mine\"\nTYPE = \"state\"\n" + strings.Replace(hookTemplate(1), "-m", "-r -u", 1))
 	f.hooks[1] = mine
 	front := f.open()
 	if _, err := front.Setup(t.Context(), new(int)); err != nil {

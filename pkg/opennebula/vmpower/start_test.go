@@ -37,7 +37,9 @@ func TestStartAfterAFailedMigration(t *testing.T) {
 			for range 3 {
 				cloud.Add(2, 0).State = oned.StatePoweroff
 			}
-			cloud.VMs[1].FailedTarget = c.target
+			failed := cloud.VMs[1]
+			there := oned.Placement{Host: cloud.Host(c.target).Name, HostID: c.target}
+			failed.Placements = []oned.Placement{failed.Last(), there, failed.Last()}
 			if c.removed {
 				cloud.Host(c.target).ID = 9
 			}

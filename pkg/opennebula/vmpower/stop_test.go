@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
@@ -185,7 +186,7 @@ func TestVMThatIsStartedAgainGetsANewShutdownRequest(t *testing.T) {
 		vm := r.add(3, running, "")
 		active := vm.State
 		r.round(0, gently, "vm.action poweroff 1", "Running:[1]")
-		vm.State, vm.LCM, vm.Then = oned.StatePoweroff, 0, nil
+		vm.Rest(oned.StatePoweroff)
 		r.round(leastShutdownTime, gently, "", "")
 		vm.State, vm.LCM = active, running
 		r.round(0, hard, "vm.action poweroff 1", "Running:[1]")
@@ -250,11 +251,11 @@ func TestShutdownOfAVMInEachState(t *testing.T) {
 		sent, result, recorded string
 		isAskedLater           bool // when its time is over
 	}{
-		"it migrates":               {accesstest.LCMMigrate, "accepted", "", "Running:[1]", recorded, true},
-		"its memory is being saved": {accesstest.LCMSaveSuspend, "paused", "", "Running:[1]", recorded, false},
+		"it migrates":               {onedtest.LCMMigrate, "accepted", "", "Running:[1]", recorded, true},
+		"its memory is being saved": {onedtest.LCMSaveSuspend, "paused", "", "Running:[1]", recorded, false},
 		"it is paused":              {oned.LCMUnknown, "paused", "", "", notRecorded, false},
 		"it boots":                  {oned.LCMBoot, "", "", "Running:[1]", recorded, false},
-		"its boot has failed":       {accesstest.LCMBootFailure, "", "", "", notRecorded, false},
+		"its boot has failed":       {onedtest.LCMBootFailure, "", "", "", notRecorded, false},
 		"its guest has shut down":   {running, "", "", "", notRecorded, false},
 	} {
 		accesstest.InBubble(t, name, func(t *testing.T) {
@@ -281,7 +282,7 @@ func TestOpenNebulaShutsDownWhatLibvirtCannot(t *testing.T) {
 		"a container": func(r *stopRig) *accesstest.VM {
 			r.cloud.Host(3).Driver = "lxc"
 			vm := r.add(3, running, "")
-			r.add(3, accesstest.LCMShutdownPoweroff, "") // by its user
+			r.add(3, onedtest.LCMShutdownPoweroff, "") // by its user
 			return vm
 		},
 	} {
@@ -290,7 +291,7 @@ func TestOpenNebulaShutsDownWhatLibvirtCannot(t *testing.T) {
 			vm := prepare(r)
 			r.round(0, gently, "vm.action poweroff 1", "Running:[1]")
 			r.wantRecorded("[1] map[] [1] []")
-			if vm.LCM != accesstest.LCMShutdownPoweroff {
+			if vm.LCM != onedtest.LCMShutdownPoweroff {
 				t.Fatalf("OpenNebula has not accepted the request: the VM has the state %d", vm.LCM)
 			}
 			r.round(time.Minute, gently, "", "Running:[1]")
@@ -445,7 +446,7 @@ func TestFailedVMsTakeNoTurns(t *testing.T) {
 	const most = 4
 	var vms []oned.VM
 	for id := range most {
-		vms = append(vms, oned.VM{ID: id, State: oned.StateActive, LCM: accesstest.LCMBootFailure})
+		vms = append(vms, oned.VM{ID: id, State: oned.StateActive, LCM: onedtest.LCMBootFailure})
 	}
 	vms = append(vms, oned.VM{ID: most, State: oned.StatePoweroff})
 	start := opennebula.SwitchVMs{Action: opennebula.Start, VMs: []int{0, 1, 2, 3, most}}

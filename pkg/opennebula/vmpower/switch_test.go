@@ -62,6 +62,7 @@ func TestRefusedStartDoesNotStopTheOthers(t *testing.T) {
 		cloud.Add(3, 0).State = oned.StatePoweroff
 		cloud.VMs[0].Lock = oned.LockUse
 		accesstest.Must(startVMs(t, s, 1, 2))
+		time.Sleep(5 * time.Second) // the other VM boots
 		open, err := startVMs(t, s, 1, 2)
 		if err != nil || fmt.Sprint(open) != "[1]" || log.Warnings() != 2 {
 			t.Errorf("open %v, %v; %d warnings", open, err, log.Warnings())

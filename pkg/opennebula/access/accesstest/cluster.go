@@ -1,4 +1,4 @@
-// Package accesstest provides a daemon with a fake cluster and a fake OpenNebula, for tests in virtual time.
+// Package accesstest provides a daemon with a fake cluster and the model of OpenNebula, for tests in virtual time.
 package accesstest
 
 import (
@@ -156,11 +156,10 @@ func NewDaemon(t *testing.T, mode string) (*access.Daemon, *Cluster, *Oned) {
 		OneMember: &requeststest.OneMember{Has: state}, began: time.Now(),
 		Live: map[core.NodeName]core.Liveness{"n1": core.LiveDown, "n2": core.LiveOnline, "n3": core.LiveOnline},
 	}
-	cloud := &Oned{t: t}
-	for i, name := range []string{"n1", "n2", "n3"} {
-		cloud.Hosts = append(cloud.Hosts, &Host{ID: i + 1, Name: name, State: oned.HostMonitored})
-	}
-	cloud.Hosts[0].Dead, cloud.Hosts[0].State = true, oned.HostError
+	cloud := &Oned{}
+	cloud.AddHost("n1").Lose()
+	cloud.AddHost("n2")
+	cloud.AddHost("n3")
 	daemon, end := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	tokens := 0
@@ -263,7 +262,7 @@ func (c BusyCluster) Watch() (core.State, <-chan struct{}) {
 // AddLostHost adds kvm1, a standalone host without a guard that OpenNebula has lost.
 func AddLostHost(cluster *Cluster, cloud *Oned) {
 	cluster.Change(func(state *core.State) { state.Spec.Hosts = []core.HostSpec{{Name: "kvm1", BMC: &core.BMCSpec{}}} })
-	cloud.Hosts = append(cloud.Hosts, &Host{ID: 4, Name: "kvm1", State: oned.HostError, Dead: true})
+	cloud.AddHost("kvm1").Lose()
 }
 
 // EnableRestarts makes all hosts work, and has keepone restart their VMs. Each Restarter creates one client.

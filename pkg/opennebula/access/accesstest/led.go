@@ -10,7 +10,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/admin/requests/requeststest"
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 )
 
@@ -27,9 +26,9 @@ type Led struct {
 // NewLed returns that cluster at a level.
 func NewLed(t *testing.T, level int) *Led {
 	l := &Led{Led: requeststest.NewLed(t, level), t: t}
-	l.oned = &Oned{Hosts: []*Host{
-		{ID: 1, Name: "a", State: oned.HostMonitored}, {ID: 2, Name: "kvm7.example.org", State: oned.HostError, Dead: true},
-	}}
+	l.oned = &Oned{}
+	l.oned.AddHost("a")
+	l.oned.AddHost("kvm7.example.org").Lose()
 	l.frontEnds = ServeOned(t, l.oned)
 	daemon, end := context.WithCancel(t.Context())
 	l.daemon = daemon
