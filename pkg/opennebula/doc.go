@@ -12,6 +12,7 @@
 //	hoststate     whether a host is up, silent or off
 //	hostfence     powers a lost host off; hostsocket is the socket through which OpenNebula's hook requests that
 //	storagefence  cuts a silent host off from Ceph
+//	logins        tests the SSH logins of a host that is back
 //	vmstate       the model of a VM
 //	restart       starts the VMs of a lost host on other hosts; protection predicts that
 //	vmpower       runs the restart, and shuts VMs down
