@@ -2,7 +2,6 @@ package setup
 
 import (
 	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,16 +32,13 @@ const (
 
 // fake is a front-end: a directory for the container's files, and an oned with hooks and hosts.
 type fake struct {
-	t     *testing.T
-	root  string
-	hooks map[int]string // templates, as XML
-	hosts string         // XML
-	group int            // of the user; 0 is oneadmin, and others see no hooks
-	next  int
+	t    *testing.T
+	root string
+	oned onedtest.Cloud
 }
 
 func newFake(t *testing.T) *fake {
-	f := &fake{t: t, root: t.TempDir(), hooks: map[int]string{}, next: 3}
+	f := &fake{t: t, root: t.TempDir()}
 	f.write(hookScript, "the hook", 0o755)
 	f.write(script, "exit 1", 0o750)
 	return f
@@ -102,46 +99,17 @@ func (f *fake) exec(ctx context.Context, _ oned.User, argv []string, in io.Reade
 var ownFile = regexp.MustCompile(fmt.Sprintf(`(?m)^(\w+ [0-7]+) %d %d\b`, os.Geteuid(), os.Getegid()))
 
 func (f *fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var call struct {
-		Method  string   `xml:"methodName"`
-		Strings []string `xml:"params>param>value>string"`
-		Ints    []int    `xml:"params>param>value>i4"`
-	}
-	if err := xml.NewDecoder(r.Body).Decode(&call); err != nil {
+	call, err := onedtest.ReadCall(r.Body)
+	if err != nil {
 		f.t.Error(err)
 		return
 	}
-	payload := ""
-	switch call.Method {
-	case "one.user.info":
-		payload = fmt.Sprintf("<USER><GROUPS><ID>%d</ID></GROUPS></USER>", f.group)
-	case "one.hookpool.info":
-		payload = "<HOOK_POOL>"
-		for id, hook := range f.hooks {
-			if f.group == 0 {
-				payload += fmt.Sprintf("<HOOK><ID>%d</ID>%s</HOOK>", id, hook)
-			}
-		}
-		payload += "</HOOK_POOL>"
-	case "one.hostpool.info":
-		payload = "<HOST_POOL>" + f.hosts + "</HOST_POOL>"
-	case "one.hook.allocate":
-		f.hooks[f.next] = onedtest.HookXML(call.Strings[1])
-		payload = fmt.Sprint(f.next)
-		f.next++
-	case "one.hook.update":
-		f.hooks[call.Ints[0]] = "<NAME>" + hookName + "</NAME><TYPE>state</TYPE>" + onedtest.HookXML(call.Strings[1])
-	case "one.hook.delete":
-		delete(f.hooks, call.Ints[0])
-	default:
-		f.t.Errorf("unexpected %s", call.Method)
-	}
-	value := "<i4>" + payload + "</i4>"
-	if strings.HasPrefix(payload, "<") || payload == "" {
-		value = "<string>" + strings.NewReplacer("&", "&amp;", "<", "&lt;").Replace(payload) + "</string>"
-	}
-	_, _ = fmt.Fprintf(w, "<methodResponse><params><param><value><array><data><value><boolean>1</boolean></value><value>%s</value>"+
-		"<value><i4>0</i4></value></data></array></value></param></params></methodResponse>", value)
+	_, _ = io.WriteString(w, call.Response(f.oned.Respond(call)))
+}
+
+// hooks returns the templates of the hooks that exist.
+func (f *fake) hooks() []string {
+	return slices.DeleteFunc(slices.Clone(f.oned.Hooks), func(template string) bool { return template == "" })
 }
 
 func (f *fake) open() *FrontEnd {
@@ -172,8 +140,8 @@ func TestSetupAndRemove(t *testing.T) {
 	pause := 5
 	did, err = front.Setup(t.Context(), &pause)
 	accesstest.Expect(t, did, err, "Changed the hook keepone_host_error (3): it waits 5 minutes for a host to come back.")
-	if !strings.Contains(f.hooks[3], "$TEMPLATE -m -p 5") {
-		t.Errorf("hook %s", f.hooks[3])
+	if !strings.Contains(f.hooks()[0], "$TEMPLATE -m -p 5") {
+		t.Errorf("hook %s", f.hooks()[0])
 	}
 	did, err = front.Setup(t.Context(), nil)
 	accesstest.Expect(t, did, err) // a pause that was chosen stays
@@ -189,8 +157,8 @@ func TestSetupAndRemove(t *testing.T) {
 		"Restored the previous script /var/lib/one/remotes/hooks/ft/fence_host.sh. An older one is left: /var/lib/one/remotes/hooks/ft/fence_host.sh.before-keepone.",
 		"Removed the program /usr/local/lib/keepone/keepone-host.")
 	accesstest.Expect(t, f.files(), nil, script, backup, hookScript)
-	if f.read(script) != "exit 2" || f.read(backup) != "exit 1" || len(f.hooks) != 0 {
-		t.Errorf("script %q, backup %q, hooks %v", f.read(script), f.read(backup), f.hooks)
+	if f.read(script) != "exit 2" || f.read(backup) != "exit 1" || len(f.hooks()) != 0 {
+		t.Errorf("script %q, backup %q, hooks %v", f.read(script), f.read(backup), f.hooks())
 	}
 	did, err = front.Remove(t.Context())
 	accesstest.Expect(t, did, err)
@@ -205,7 +173,7 @@ func TestOtherGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	was := f.files()
-	f.group = 1
+	f.oned.Group = 1
 	removed, err := front.Remove(t.Context())
 	if len(removed) > 0 || !errors.Is(err, oned.ErrNotPermitted) {
 		t.Errorf("Remove = %q, %v", removed, err)
@@ -216,7 +184,7 @@ func TestOtherGroup(t *testing.T) {
 	accesstest.Expect(t, f.files(), nil, was...)
 
 	f = newFake(t)
-	f.group = 1
+	f.oned.Group = 1
 	installed, err := f.open().Setup(t.Context(), nil)
 	if len(installed) > 0 || !errors.Is(err, oned.ErrNotPermitted) {
 		t.Errorf("Setup = %q, %v", installed, err)
@@ -226,8 +194,8 @@ func TestOtherGroup(t *testing.T) {
 // TestOperatorsHook: a hook of the operator is neither changed nor removed, and gets none beside it.
 func TestOperatorsHook(t *testing.T) {
 	f := newFake(t)
-	mine := onedtest.HookXML("NAME = \"mine\"\nTYPE = \"state\"\n" + strings.Replace(hookTemplate(1), "-m", "-r -u", 1))
-	f.hooks[1] = mine
+	mine := onedtest.HookDefinition("mine") + strings.Replace(hookTemplate(1), "-m", "-r -u", 1)
+	f.oned.Hooks = []string{1: mine}
 	front := f.open()
 	if _, err := front.Setup(t.Context(), new(int)); err != nil {
 		t.Fatal(err)
@@ -242,8 +210,8 @@ func TestOperatorsHook(t *testing.T) {
 	if _, err := front.Remove(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if len(f.hooks) != 1 || f.hooks[1] != mine {
-		t.Errorf("hooks %v", f.hooks)
+	if len(f.hooks()) != 1 || f.hooks()[0] != mine {
+		t.Errorf("hooks %v", f.hooks())
 	}
 }
 
@@ -298,7 +266,8 @@ func TestHookFaults(t *testing.T) {
 func TestCheck(t *testing.T) {
 	f := newFake(t)
 	for id, name := range []string{"n1.example.org", "10.0.0.2", "kvm <7>", "stranger", "n1", "n4"} {
-		f.hosts += fmt.Sprintf("<HOST><ID>%d</ID><NAME>%s</NAME><STATE>2</STATE></HOST>", id, strings.ReplaceAll(name, "<", "&lt;"))
+		host := onedtest.NewHost(id, name)
+		f.oned.Hosts = append(f.oned.Hosts, &host)
 	}
 	bmc := &core.BMCSpec{}
 	m := Machines{
@@ -407,7 +376,7 @@ func TestNoOpenNebula(t *testing.T) {
 	if _, err := f.open().Setup(t.Context(), nil); !errors.Is(err, ErrNoOpenNebula) {
 		t.Errorf("Setup = %v", err)
 	}
-	if f.read(script) != "exit 1" || len(f.hooks) > 0 {
-		t.Errorf("changed: %s, %v", f.read(script), f.hooks)
+	if f.read(script) != "exit 1" || len(f.hooks()) > 0 {
+		t.Errorf("changed: %s, %v", f.read(script), f.hooks())
 	}
 }

@@ -29,7 +29,7 @@ type Site struct {
 	Networks string   // <VNET> elements
 	Hooks    []string // templates by ID; empty: deleted
 	CephPool string   // of the shared datastore; empty: that is not on Ceph
-	Group    int      // of the user; 0 is oneadmin, and others see no hosts
+	Group    int      // of the user; 0 is oneadmin, and others see no hosts and no hooks
 	Interval int      // MONITORING_INTERVAL_HOST; 0: it is not set
 	// StoresNone means that no monitoring data is kept.
 	StoresNone bool

@@ -2,6 +2,7 @@ package onedtest
 
 import (
 	"fmt"
+	"html"
 	"strings"
 	"time"
 
@@ -65,7 +66,7 @@ func (c *Cloud) hostPool() string {
 	var b strings.Builder
 	for _, h := range c.Hosts {
 		offer := c.Offer(h)
-		fmt.Fprintf(&b, "<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VM_MAD>%s</VM_MAD>", h.ID, h.Name, h.State, h.Driver)
+		fmt.Fprintf(&b, "<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VM_MAD>%s</VM_MAD>", h.ID, html.EscapeString(h.Name), h.State, h.Driver)
 		fmt.Fprintf(&b, "<HOST_SHARE><MAX_MEM>%d</MAX_MEM></HOST_SHARE><VMS>", offer.Free.Memory)
 		for _, id := range offer.VMs {
 			fmt.Fprintf(&b, "<ID>%d</ID>", id)
@@ -102,15 +103,15 @@ func (c *Cloud) datastorePool() string {
 func (c *Cloud) hookPool() string {
 	var b strings.Builder
 	for id, template := range c.Hooks {
-		if template != "" {
-			fmt.Fprintf(&b, "<HOOK><ID>%d</ID>%s</HOOK>", id, HookXML(template))
+		if template != "" && c.Group == 0 {
+			fmt.Fprintf(&b, "<HOOK><ID>%d</ID>%s</HOOK>", id, hookXML(template))
 		}
 	}
 	return b.String()
 }
 
-// HookXML returns what oned makes of a hook's template: name and type stand beside it. It panics for a line that oned would refuse.
-func HookXML(template string) string {
+// hookXML returns what oned makes of a hook's template: name and type stand beside it. It panics for a line that oned would refuse.
+func hookXML(template string) string {
 	outside, inside := "", ""
 	for line := range strings.Lines(template) {
 		key, value, ok := strings.Cut(strings.TrimSpace(line), " = ")
