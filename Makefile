@@ -74,7 +74,7 @@ check: ## format, vet, staticcheck, import rules, fast tests with -race; no root
 
 vulncheck: ## look up the Go modules of all programs in the Go vulnerability database
 	@test/deps.sh --build
-	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -tags "$$($(MAKE) -s ceph-tag)" ./cmd/... ./fencing/... ./resource-agents/...
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 -tags "$$($(MAKE) -s ceph-tag)" ./cmd/... ./fencing/... ./resource-agents/...
 
 actionlint: ## check the workflows in .github
 	CGO_ENABLED=0 go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12

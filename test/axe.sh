@@ -2,8 +2,8 @@
 # Downloads axe-core, which checks the accessibility of the web page, to build/axe.min.js. Debian has no package of it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-version=4.14.1
-sha256=e6b0ce02b84d892e2e33e403485e7f3d6c29e2be6df65daf44d89ba564139745
+version=4.14.2
+sha256=e371a5d1ea99627ab4c1a55c4bcea983e309887f5e86d91472c28a56c84f4d5c
 target=build/axe.min.js
 if [ -s "$target" ] && head -c 100 "$target" | grep -qF "v$version"; then
 	exit 0

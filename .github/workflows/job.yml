@@ -46,7 +46,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26" # its newest patch release, which go.mod does not name
+          go-version: "1.27" # its newest patch release, which go.mod does not name
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - name: Run

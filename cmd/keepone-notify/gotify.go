@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/gotify"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/gotify"
 
 	"github.com/keepone-ha/keepone/pkg/notify"
 )

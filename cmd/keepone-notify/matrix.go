@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/matrix"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/matrix"
 
 	"github.com/keepone-ha/keepone/pkg/notify"
 )

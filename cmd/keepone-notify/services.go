@@ -8,11 +8,11 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/generic"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/matrix"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/ntfy"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/slack"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/telegram"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/matrix"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/slack"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/chat/telegram"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
+	"github.com/nicholas-fedor/shoutrrr/pkg/services/specialized/generic"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 
 	"github.com/keepone-ha/keepone/pkg/core"

@@ -11,7 +11,7 @@ func TestWithCephUser(t *testing.T) {
 		"":                "\n[ceph]\nkeyring = \"/k\"\nuser = \"new\"\n",
 		"[ceph] # mine\n": "[ceph] # mine\nkeyring = \"/k\"\nuser = \"new\"\n",
 		"[ ceph ]\n  user='old' # why\n# user = \"x\"\n\"keyring\" = \"/o\"\n[log]": "[ ceph ]\n  user=\"new\" # why\n# user = \"x\"\n\"keyring\" = \"/k\"\n[log]\n",
-		"ceph.user = \"old\"\n[log]\n":                                              "ceph.user = \"new\"\nceph.keyring = \"/k\"\n[log]\n",
+		"ceph.user = \"old\"\n[log]\n": "ceph.user = \"new\"\nceph.keyring = \"/k\"\n[log]\n",
 	} {
 		for _, newline := range []string{"\n", "\r\n"} {
 			got, err := WithCephUser(strings.ReplaceAll(head+before, "\n", newline), "node.toml", "new", "/k")

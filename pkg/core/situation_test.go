@@ -112,15 +112,19 @@ func editSpec(change func(*Spec)) step { return func(x *situation) { change(&x.s
 func editOne(change func(*Service)) step {
 	return func(x *situation) { x.s = withService(x.s, change) }
 }
+
 func editGrant(change func(*Grant)) step { return editOne(func(svc *Service) { change(svc.Grant) }) }
 func inPhase(phase Phase) step           { return editGrant(func(g *Grant) { g.Phase = phase }) }
 func withPolicy(name string) step        { return editSpec(func(s *Spec) { s.Fencing = policies[name] }) }
-func lacksBMC(name NodeName) step        { return editSpec(func(s *Spec) { s.Node(name).BMC = nil }) }
+
+func lacksBMC(name NodeName) step { return editSpec(func(s *Spec) { s.Node(name).BMC = nil }) }
+
 func editFence(change func(*Fence)) step {
 	return func(x *situation) { change(&x.s.Fences[len(x.s.Fences)-1]) }
 }
-func fenceIs(state FenceState) step         { return editFence(func(f *Fence) { f.State = state }) }
-func inAttempt(attempt int) step            { return editFence(func(f *Fence) { f.Attempt = attempt }) }
+func fenceIs(state FenceState) step { return editFence(func(f *Fence) { f.State = state }) }
+func inAttempt(attempt int) step    { return editFence(func(f *Fence) { f.Attempt = attempt }) }
+
 func seenAs(name NodeName, l Liveness) step { return func(x *situation) { setLiveness(x.v, name, l) } }
 
 func editNode(name NodeName, change func(*Node)) step {

@@ -121,7 +121,7 @@ func TestBackupRequest(t *testing.T) {
 		"full path":      {Service: "one", Place: core.BackupPlace{To: "mnt"}, Keep: 1},
 		"has to be kept": {Service: "one", Place: core.BackupPlace{To: "/mnt"}},
 	} {
-		_, err := (handled(&Server{Server: &requests.Server{Cluster: backedUp{}}})).newBackup(requests.Caller{}, request)
+		_, err := handled(&Server{Server: &requests.Server{Cluster: backedUp{}}}).newBackup(requests.Caller{}, request)
 		if rpc.CodeOf(err) != rpc.CodeRefused || !strings.Contains(err.Error(), text) {
 			t.Errorf("%+v: %v", request, err)
 		}

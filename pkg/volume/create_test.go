@@ -43,7 +43,7 @@ func TestVolumeJob(t *testing.T) {
 			specs := []core.ServiceSpec{{Name: "one"}, {Name: "xfs", Volume: core.VolumeSpec{FS: "xfs"}}, {Name: "lun", Volume: core.VolumeSpec{LUN: core.LUNPrefix + "6001"}}}
 			state := core.State{Spec: core.Spec{Services: specs}, Services: map[core.ServiceName]core.Service{"one": c.service, "lun": c.service}}
 			c.request.Service = cmp.Or(c.request.Service, "one")
-			job, err := (handled(&Server{Server: &requests.Server{Cluster: requeststest.Fixed{Has: state}}})).volumeJob(c.request)
+			job, err := handled(&Server{Server: &requests.Server{Cluster: requeststest.Fixed{Has: state}}}).volumeJob(c.request)
 			got := ""
 			switch {
 			case err != nil:

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 )
 
@@ -16,8 +15,8 @@ const runAxe = `axe.run({resultTypes: ["violations"]}).then((result) => result.v
 // audit returns the violations that axe-core finds in the page. The content security policy does not apply to
 // scripts that the debugger evaluates.
 func audit(ctx context.Context, axePath string) (json.RawMessage, error) {
-	var isLoaded bool
-	if err := chromedp.Run(ctx, chromedp.Evaluate(`typeof axe == "object"`, &isLoaded)); err != nil {
+	isLoaded, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`typeof axe == "object"`))
+	if err != nil {
 		return nil, err
 	}
 	if !isLoaded {
@@ -25,12 +24,9 @@ func audit(ctx context.Context, axePath string) (json.RawMessage, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read axe-core, which test/axe.sh downloads: %w", err)
 		}
-		if err := chromedp.Run(ctx, chromedp.Evaluate(string(source)+";0", nil)); err != nil {
+		if err := chromedp.Do(ctx, chromedp.Evaluate[chromedp.Void](string(source)+";0")); err != nil {
 			return nil, fmt.Errorf("load axe-core: %w", err)
 		}
 	}
-	var violations json.RawMessage
-	awaitPromise := func(p *runtime.EvaluateParams) *runtime.EvaluateParams { return p.WithAwaitPromise(true) }
-	err := chromedp.Run(ctx, chromedp.Evaluate(runAxe, &violations, awaitPromise))
-	return violations, err
+	return chromedp.Run(ctx, chromedp.Evaluate[json.RawMessage](runAxe, chromedp.EvalAwaitPromise))
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/chromedp/cdproto/accessibility"
-	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/chromedp"
 )
 
@@ -38,8 +37,8 @@ type value struct {
 // controls returns the controls of the page from Chromium's accessibility tree.
 func controls(ctx context.Context) (json.RawMessage, error) {
 	var all tree
-	err := chromedp.Run(ctx, chromedp.ActionFunc(func(ctx context.Context) error {
-		return cdp.Execute(ctx, accessibility.CommandGetFullAXTree, nil, &all)
+	err := chromedp.Do(ctx, chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		return t.Call(ctx, accessibility.GetFullAXTree.Method, nil, &all)
 	}))
 	if err != nil {
 		return nil, err

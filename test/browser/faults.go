@@ -6,6 +6,7 @@ import (
 
 	chromelog "github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/runtime"
+	"github.com/chromedp/chromedp"
 )
 
 // faults are what Chromium reports about pages: errors of scripts, requests that failed, and what the
@@ -20,9 +21,9 @@ func (f *faults) add(event any) {
 	defer f.mu.Unlock()
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
-		f.list = append(f.list, e.ExceptionDetails.Error())
+		f.list = append(f.list, (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error())
 	case *chromelog.EventEntryAdded:
-		if e.Entry.Level == chromelog.LevelError {
+		if e.Entry.Level == chromelog.EntryLevelError {
 			f.list = append(f.list, e.Entry.Text+" "+e.Entry.URL)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
 	chromelog "github.com/chromedp/cdproto/log"
 	"github.com/chromedp/chromedp"
@@ -67,9 +68,11 @@ func run(ctx context.Context, in io.Reader, out io.Writer) (err error) {
 	defer cancelTab()
 	defer func() { err = errors.Join(err, chromedp.Cancel(ctx)) }() // waits until Chromium has ended
 	var bad faults
-	chromedp.ListenTarget(ctx, bad.add)
-	if err := chromedp.Run(ctx, chromelog.Enable()); err != nil {
+	if err := chromedp.Listen(ctx, bad.add); err != nil {
 		return fmt.Errorf("start Chromium: %w", err)
+	}
+	if _, err := chromedp.Call(ctx, chromelog.Enable, cdp.Empty{}); err != nil {
+		return fmt.Errorf("enable Chromium's log: %w", err)
 	}
 	lines, stopped := make(chan command), make(chan error, 1)
 	go func() { stopped <- read(ctx, in, lines) }()
@@ -120,39 +123,39 @@ func (c command) run(ctx context.Context) (value json.RawMessage, err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Limit)
 	defer cancel()
-	do := func(actions ...chromedp.Action) error {
-		if err := chromedp.Run(ctx, actions...); err != nil {
-			return fmt.Errorf("%s %s: %w", c.Do, c.In, err)
-		}
-		return nil
+	if value, err = c.do(ctx); err != nil {
+		return nil, fmt.Errorf("%s %s: %w", c.Do, c.In, err)
 	}
+	return value, nil
+}
+
+func (c command) do(ctx context.Context) (json.RawMessage, error) {
 	switch c.Do {
 	case "open":
-		return nil, do(chromedp.Navigate(c.In))
+		return nil, chromedp.Do(ctx, chromedp.Navigate(c.In))
 	case "click":
-		return nil, do(chromedp.Click(c.In, chromedp.ByQuery))
+		return nil, chromedp.Do(ctx, chromedp.Click(chromedp.CSS(c.In)))
 	case "type":
-		return nil, do(chromedp.SendKeys(c.In, c.Text, chromedp.ByQuery))
+		return nil, chromedp.Do(ctx, chromedp.SendKeys(chromedp.CSS(c.In), c.Text))
 	case "evaluate":
-		return value, do(chromedp.Evaluate(c.In, &value))
+		return chromedp.Run(ctx, chromedp.Evaluate[json.RawMessage](c.In))
 	case "await":
 		return nil, c.await(ctx)
 	case "window":
-		scheme := "light"
+		scheme := &emulation.MediaFeature{Name: "prefers-color-scheme", Value: "light"}
 		if c.Dark {
-			scheme = "dark"
+			scheme.Value = "dark"
 		}
-		return nil, do(
-			chromedp.EmulateViewport(c.Size[0], c.Size[1]),
-			emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}))
+		_, err := chromedp.Call(ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{scheme}})
+		return nil, errors.Join(err, chromedp.Do(ctx, chromedp.EmulateViewport(c.Size[0], c.Size[1])))
 	case "screenshot", "screenshot-all":
 		const lossless = 100
-		var picture []byte
-		capture := chromedp.CaptureScreenshot(&picture)
+		capture := chromedp.CaptureScreenshot()
 		if c.Do == "screenshot-all" {
-			capture = chromedp.FullScreenshot(&picture, lossless)
+			capture = chromedp.FullScreenshot(lossless)
 		}
-		if err := do(capture); err != nil {
+		picture, err := chromedp.Run(ctx, capture)
+		if err != nil {
 			return nil, err
 		}
 		return nil, os.WriteFile(c.In, picture, 0o644)
@@ -161,21 +164,20 @@ func (c command) run(ctx context.Context) (value json.RawMessage, err error) {
 	case "controls":
 		return controls(ctx)
 	}
-	return nil, fmt.Errorf("unknown command %q", c.Do)
+	return nil, errors.New("unknown command")
 }
 
 // await waits until an expression is true, also if the browser opens another page meanwhile. A page that is
 // still loading does not count, because the next command would find it without its styles and its script.
 func (c command) await(ctx context.Context) error {
 	for {
-		var is bool
-		err := chromedp.Run(ctx, chromedp.Evaluate(`document.readyState == "complete" && !!(`+c.In+")", &is))
+		is, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`document.readyState == "complete" && !!(`+c.In+")"))
 		if err == nil && is {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s is not true after %s: %w", c.In, c.Limit, errors.Join(ctx.Err(), err))
+			return fmt.Errorf("not true after %s: %w", c.Limit, errors.Join(ctx.Err(), err))
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

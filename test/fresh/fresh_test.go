@@ -75,7 +75,7 @@ func TestGoIsMissingBeforeAnythingIsInstalled(t *testing.T) {
 			m.write("bin/dpkg-query", "#!/bin/sh\nexit 1\n")
 			m.write("bin/id", "#!/bin/sh\necho 1000\n") // a user who may not install packages
 			said := m.run("test/deps.sh")
-			m.expect(said, "Go 1.26", "go.dev/doc/install")
+			m.expect(said, "Go 1.27", "go.dev/doc/install")
 			if strings.Contains(said, "Debian packages") {
 				t.Errorf("it looked for packages first: %s", said)
 			}

@@ -129,7 +129,7 @@ func newModule(t *testing.T, ownTest string) *bench {
 	const test = "\nfunc Test%s(t *testing.T) {\n\tif %s {\n\t\tt.Fail()\n\t}\n}\n"
 	root := t.TempDir()
 	for name, text := range map[string]string{
-		"go.mod":                    "module example\n\ngo 1.26\n",
+		"go.mod":                    "module example\n\ngo 1.27\n",
 		"pkg/core/core.go":          conditional,
 		"pkg/core/core_test.go":     "package core\nimport \"testing\"" + fmt.Sprintf(test, "Own", ownTest),
 		"pkg/core/coretest/fake.go": "package coretest\nfunc Fake(n int) bool { return n > 0 }\n",

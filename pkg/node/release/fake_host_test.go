@@ -186,6 +186,7 @@ func (f fakeMounts) Unmount(ctx context.Context, path string, detach bool) error
 	f.w.mounted = false
 	return nil
 }
+
 func (f fakeMounts) UnmountElsewhere(context.Context, string) error { f.w.note("forget"); return nil }
 func (f fakeMounts) FileSystemError(Mount) string                   { return f.w.fsError }
 

@@ -27,7 +27,8 @@ func (f fake) Fence(ctx context.Context, host string, say func(string)) Answer {
 }
 
 func (fake) State(_ context.Context, host string) Answer { return Answer{OK: host == "n3", Text: host} }
-func (fake) List(context.Context) Answer                 { return Answer{OK: true, Hosts: []Host{{Name: "n3"}}} }
+
+func (fake) List(context.Context) Answer { return Answer{OK: true, Hosts: []Host{{Name: "n3"}}} }
 
 func fenced(_ context.Context, host string) Answer {
 	return Answer{OK: true, Text: host + " is fenced"}

@@ -14,8 +14,8 @@ import (
 func TestRollNamesTheStuckVM(t *testing.T) {
 	waits, stuck := opennebula.VMLeft{Name: "web"}, opennebula.VMLeft{Name: "db", Reason: "No host has enough memory."}
 	for want, left := range map[string][]opennebula.VMLeft{
-		"1 is left, web":          {waits},
-		"2 are left, such as web": {waits, waits},
+		"1 is left, web":                                    {waits},
+		"2 are left, such as web":                           {waits, waits},
 		"2 are left, such as db: No host has enough memory": {waits, stuck},
 	} {
 		if got := VMsLeftText(left); got != want {

@@ -25,6 +25,9 @@ type key struct {
 
 // NewKey returns a new key for a directory.
 func NewKey() (string, error) {
+	// A restore without keepone uses Debian's age, which can't read hybrid keys. keepone never shows or stores the recipient,
+	// which a quantum computer would need.
+	//lint:ignore SA1019 see above
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		return "", fmt.Errorf("generate a key for backups: %w", err)

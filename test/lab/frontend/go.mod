@@ -1,14 +1,14 @@
 module github.com/keepone-ha/keepone/test/lab/frontend
 
-go 1.26.0
+go 1.27.0
 
 require (
-	github.com/go-sql-driver/mysql v1.9.3
-	modernc.org/sqlite v1.63.0
+	github.com/go-sql-driver/mysql v1.11.0
+	modernc.org/sqlite v1.64.0
 )
 
 require (
-	filippo.io/edwards25519 v1.1.0 // indirect
+	filippo.io/edwards25519 v1.2.0 // indirect
 	github.com/dustin/go-humanize v1.1.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
