@@ -48,3 +48,8 @@ func (o operationsOf) OnHost(ctx context.Context, _ core.ServiceName, host, _ st
 	}
 	return remains, nil
 }
+
+// StopMove fails, because the model has no cold migration.
+func (operationsOf) StopMove(context.Context, core.ServiceName, reconcile.StalledMove) (bool, error) {
+	return false, errors.New("no files are moved")
+}

@@ -82,6 +82,17 @@ func (h Host) Remains(ctx context.Context, datastores string, subjects []Subject
 	return all, nil
 }
 
+// StopSending kills the connections through which the host sends the directories of VMs to another one. OpenNebula's script then
+// fails before it deletes the directory. The login must be that of OpenNebula's drivers.
+func (h Host) StopSending(ctx context.Context, target string) error {
+	pattern := `^[^ ]*ssh (.* )?` + regexp.QuoteMeta(target) + ` .*ta[r] .*-x`
+	// pkill exits with 1 if nothing matches.
+	if _, err := h.script(ctx, fmt.Sprintf(`pkill -KILL -u "$(id -u)" -f %s || [ $? = 1 ] || exit`, shell.Join(pattern))); err != nil {
+		return fmt.Errorf("stop the copies to %s: %w", target, err)
+	}
+	return nil
+}
+
 // add reads the output of remainsScript.
 func (r *Remains) add(lines []string, subjects []Subject) {
 	sessions := driverSessions(lines)

@@ -137,6 +137,30 @@ func TestColdMigrationReturnsToASourceThatIsAlive(t *testing.T) {
 	}
 }
 
+func TestMoveToAHostThatIsAwayIsStoppedBeforeTheVMReturns(t *testing.T) {
+	beganNow := func(f *Comparison) { f.edit(func(d *oned.Details) { d.Placements[1].Prolog = at(0) }) }
+	sendsUnnamed := func(f *Comparison) {
+		remains := f.Evidence[1].Hosts[outside]
+		remains.OtherWork = 5 * time.Second
+		f.Evidence[1].Hosts[outside] = remains
+	}
+	for name, c := range map[string]struct {
+		state  string
+		change func(*Comparison)
+	}{
+		"its driver waits for the target":   {"PROLOG_MIGRATE", together(on(outside, onlyFiles), beganNow)},
+		"the source still reads its files":  {"PROLOG_MIGRATE_FAILURE", on(outside, libvirt.VMRemains{HasDirectory: true, Work: "tar", WorkAge: time.Minute})},
+		"the source would delete its files": {"PROLOG_MIGRATE_FAILURE", together(on(outside, onlyFiles), sendsUnnamed)},
+	} {
+		f := withVM(lostHost, c.state)
+		f.edit(func(d *oned.Details) { d.Placements[0].Driver = "ceph" })
+		together(fromKVM1, c.change)(&f)
+		if found := Find(f.Facts); len(found) != 1 || found[0].Order != "" || found[0].StalledMove == nil {
+			t.Errorf("%s: %+v", name, found)
+		}
+	}
+}
+
 func TestBackupJobAfterAFailover(t *testing.T) {
 	const retry = "onebackupjob retry 3"
 	began := at(-time.Minute)

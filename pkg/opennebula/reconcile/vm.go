@@ -25,6 +25,8 @@ func (h host) findingsOf(vm oned.VM, d oned.Details) []Finding {
 		return nil
 	case c.hasLostItsTarget():
 		return interrupted(c.returnToSource())
+	case c.isMoveStalled():
+		return interrupted(c.stopMove())
 	}
 	return c.byItsHost()
 }

@@ -197,6 +197,7 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec, w *wa
 		return opennebula.RepairsLeft{}, err
 	}
 	if r.facts.State.RepairsItself(spec) && !r.facts.State.Maintenance.On {
+		r.stopStalledMoves(ctx, found)
 		r.runDue(ctx, found, w)
 	}
 	return r.leftOf(found, w), nil

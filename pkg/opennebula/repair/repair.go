@@ -210,6 +210,7 @@ func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
 		if err != nil {
 			return opennebula.Reconciled{Findings: done}, err
 		}
+		r.stopStalledMoves(ctx, found)
 		todo := slices.DeleteFunc(slices.Clone(found), func(f reconcile.Finding) bool {
 			isLateFence := f.Order == reconcile.OrderFence && pass > 0
 			return f.Order == "" || tried[f.Command+f.State] || isLateFence

@@ -125,9 +125,11 @@ func (s *Estate) HostStates(ctx context.Context) (states []int, err error) {
 		} `xml:"HOST"`
 	}
 	err = s.Read(ctx, &pool, "one.hostpool.info")
-	for _, host := range pool.Hosts {
-		if !slices.Contains(s.site.foreignHosts, host.Name) {
-			states = append(states, host.State)
+	for _, n := range s.Lab.Nodes() { // OpenNebula lists the newest host first
+		for _, host := range pool.Hosts {
+			if host.Name == n.Name {
+				states = append(states, host.State)
+			}
 		}
 	}
 	return states, err

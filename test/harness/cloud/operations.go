@@ -84,8 +84,19 @@ func (o *Cloud) AwaitState(ctx context.Context, id int, what string, meets func(
 	})
 }
 
-// AwaitRunsOn waits until OpenNebula lists a VM as running on a node.
+// AwaitRunsOn waits until a VM runs on a node, and OpenNebula lists it so. Right after it has accepted a migration, OpenNebula lists
+// the VM as running on the target.
 func (o *Cloud) AwaitRunsOn(ctx context.Context, id int, n *lab.Node) error {
+	err := harness.Await(ctx, BootLimit, fmt.Sprintf("a process of virtual machine %d on %s", id, n.Name), func() error {
+		starts, err := o.VMStarts(id)
+		if err == nil && starts[len(starts)-1] != n.Name {
+			err = fmt.Errorf("it was started on %v", starts)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
 	return o.AwaitState(ctx, id, "running on "+n.Name, func(g VM) bool { return g.Runs() && g.Host == n.Name })
 }
 

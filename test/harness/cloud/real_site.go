@@ -16,7 +16,6 @@ import (
 // realSite contains the objects that the lab has created in a real OpenNebula.
 type realSite struct {
 	firstHost       int
-	foreignHosts    []string // were in its database before
 	systemDatastore int
 	network         int
 	guest           string // lines of a VM's template
@@ -45,13 +44,6 @@ func awaitSSH(ctx context.Context, n *lab.Node) error {
 }
 
 func (s *Estate) allocateHosts(ctx context.Context) error {
-	var pool struct {
-		Names []string `xml:"HOST>NAME"`
-	}
-	if err := s.Read(ctx, &pool, "one.hostpool.info"); err != nil {
-		return err
-	}
-	s.site.foreignHosts = pool.Names
 	for _, n := range s.Lab.Nodes() {
 		id, err := s.Allocate(ctx, "host", n.Name, "kvm", "kvm", 0)
 		if err != nil {

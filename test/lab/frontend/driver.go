@@ -85,6 +85,9 @@ func reachHost(ctx context.Context, host, order string) ([]int, error) {
 	}
 	ssh := exec.CommandContext(ctx, self)
 	ssh.Args = []string{"ssh", host, order}
+	if words := strings.Fields(order); words[0] == "move" {
+		ssh.Args = []string{"/var/lib/one/remotes/tm/ceph/mv", host, words[2], words[1], "100"}
+	}
 	out, err := ssh.CombinedOutput()
 	var exit *exec.ExitError
 	switch {
@@ -115,5 +118,19 @@ func runAsSSH(ctx context.Context, args []string) error {
 			return err
 		}
 		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// runAsMove is `mv SOURCE TARGET VM DATASTORE`. Like the script of OpenNebula, it waits for a target that hangs without a timeout.
+func runAsMove(ctx context.Context, args []string) error {
+	if len(args) != 4 {
+		return errors.New("usage: mv SOURCE TARGET VM DATASTORE")
+	}
+	source, target, id := args[0], args[1], args[2]
+	for {
+		_, err := askHost(ctx, target, "mkdir "+id)
+		if !errors.Is(err, net.ErrClosed) { // askHost closes the connection at its deadline
+			return runAsSSH(ctx, []string{source, "move " + id + " " + target})
+		}
 	}
 }

@@ -28,6 +28,8 @@ func main() {
 	case "ssh":
 		stop() // a signal must end it as it ends ssh
 		ctx, start = context.Background(), runAsSSH
+	case "mv":
+		ctx, start = context.Background(), runAsMove
 	case "oned":
 		start = runAsOned
 	case monitord:

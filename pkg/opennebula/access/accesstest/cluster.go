@@ -298,3 +298,7 @@ func (idleHosts) InFrontEnd(context.Context, core.ServiceName) (reconcile.Driver
 func (idleHosts) OnHost(context.Context, core.ServiceName, string, string, []libvirt.Subject) (libvirt.Remains, error) {
 	return libvirt.Remains{OtherWork: -1}, nil
 }
+
+func (idleHosts) StopMove(context.Context, core.ServiceName, reconcile.StalledMove) (bool, error) {
+	return false, nil
+}
