@@ -3,8 +3,11 @@ package oned
 import (
 	"context"
 	"encoding/json"
+	"encoding/xml"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
@@ -55,6 +58,28 @@ func (c *Client) BackupJobs(ctx context.Context) ([]BackupJob, error) {
 func (c *Client) RetryBackupJob(ctx context.Context, job int) error {
 	_, err := c.call(ctx, "one.backupjob.retry", xmlrpc.Int(job))
 	return err
+}
+
+// CephDisks returns the state of a VM, and the options with which OpenNebula's drivers run rbd for each of its images.
+func (c *Client) CephDisks(ctx context.Context, vm int) (state string, options map[string][]string, err error) {
+	answer, err := c.call(ctx, "one.vm.info", xmlrpc.Int(vm), xmlrpc.Bool(false))
+	if err != nil {
+		return "", nil, err
+	}
+	var v vmDocument
+	if err := xml.Unmarshal([]byte(answer.Text()), &v); err != nil {
+		return "", nil, fmt.Errorf("read VM %d of OpenNebula: %s", vm, xmlrpc.SyntaxError(err))
+	}
+	options = map[string][]string{}
+	for _, disk := range v.Template.Disks {
+		image := disk.image(vm)
+		if image == "" || isYes(disk.Shareable) { // the backup of another VM may be using a shared image
+			continue
+		}
+		all := []string{"--id=" + disk.CephUser, "--keyfile=" + disk.CephKey, "--conf=" + disk.CephConf}
+		options[image] = slices.DeleteFunc(all, func(option string) bool { return strings.HasSuffix(option, "=") })
+	}
+	return StateName(v.State, v.LCM), options, nil
 }
 
 // Flow is a service of OneFlow.

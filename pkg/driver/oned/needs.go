@@ -112,6 +112,9 @@ type vmDisk struct {
 	Target       string `xml:"TARGET"`
 	Attach       string `xml:"ATTACH"`
 	SystemDriver string `xml:"TM_MAD_SYSTEM"`
+	CephUser     string `xml:"CEPH_USER"`
+	CephKey      string `xml:"CEPH_KEY"`
+	CephConf     string `xml:"CEPH_CONF"`
 }
 
 type vmNIC struct {

@@ -81,15 +81,15 @@ func (inv *Inventory) ReadStorage(ctx context.Context, source Source) error {
 	inv.Storage = vmstate.Storage{Shared: shared}
 	for _, d := range inv.Details {
 		if vmstate.UsesDriver(d, vmstate.SANDriver) {
-			inv.Storage.BeforeVersion7, err = isBeforeVersion7(ctx, source)
+			inv.Storage.BeforeVersion7, err = IsBeforeVersion7(ctx, source)
 			return err
 		}
 	}
 	return nil
 }
 
-// isBeforeVersion7 reports whether OpenNebula is older than version 7.
-func isBeforeVersion7(ctx context.Context, source Source) (bool, error) {
+// IsBeforeVersion7 reports whether OpenNebula is older than version 7.
+func IsBeforeVersion7(ctx context.Context, source Source) (bool, error) {
 	version, err := source.Version(ctx)
 	if err != nil {
 		return false, err

@@ -286,6 +286,7 @@ func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 		}
 		return err
 	}
+	r.cleanUpBackups(ctx, f)
 	if f.Order == reconcile.OrderRetryJob {
 		return r.client.RetryBackupJob(ctx, f.ObjectID)
 	}

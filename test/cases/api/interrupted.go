@@ -54,6 +54,7 @@ func interruptedOperations(ctx context.Context, s *cloud.Estate) (err error) {
 		return err
 	}
 	return harness.InTurn(
+		func() error { return in.awaitDrivers(ctx) },
 		func() error { return in.round(ctx, s.ContinueOperations) },
 		func() error { return s.AwaitBack(ctx, in.holder) },
 		func() error {
@@ -61,6 +62,16 @@ func interruptedOperations(ctx context.Context, s *cloud.Estate) (err error) {
 		},
 		func() error { return in.round(ctx, s.AbortOperations) },
 	)
+}
+
+// awaitDrivers lets the first deployments finish. OpenNebula 6 shows a VM as running as soon as its host reports it, and takes the
+// late result of its driver for that of the VM's next start. Its API does not show that.
+func (in *interruption) awaitDrivers(ctx context.Context) error {
+	isOld, err := isBeforeVersion7(ctx, in.Estate)
+	if !isOld || err != nil {
+		return err
+	}
+	return harness.Pass(ctx, 15*time.Second)
 }
 
 func (in *interruption) round(ctx context.Context, release func() error) error {

@@ -51,7 +51,9 @@ func silentHost(ctx context.Context, s *cloud.Estate) error {
 			s.Printf("the VM runs again %.1f s after its cold migration has stopped it", time.Since(began).Seconds())
 			return err
 		},
-		func() error { return errors.Join(s.AwaitRunsOn(ctx, ids[0], source), s.AwaitBack(ctx, target)) },
+		func() error {
+			return errors.Join(s.AwaitRunsOn(ctx, ids[0], source), target.Continue(ctx), s.AwaitBack(ctx, target))
+		},
 		func() error {
 			return errors.Join(s.NothingBroken(ctx), s.ExpectStarts(ids[0], source.Name, source.Name), s.ExpectStarts(ids[1], source.Name))
 		},
