@@ -205,6 +205,8 @@ func (c vmCase) finishCleanup() []Finding {
 	switch {
 	case c.state.Name == "EPILOG" && c.details.NeedsCopyBack:
 		return c.checkCopyBack()
+	case c.state.Name == "EPILOG" && !here.HasDirectory && !c.hasRebootedSinceItBegan(c.host): // the directory is removed last
+		return c.order(OrderSuccess, "the removal of its files was interrupted after they were gone")
 	case c.state.Name == "EPILOG":
 		return c.order(OrderRetry, "the removal of its files was interrupted")
 	case !c.movesOneDirectory() || c.host.downSince.After(vmstate.Began(c.details)):

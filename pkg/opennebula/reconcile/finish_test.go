@@ -70,6 +70,8 @@ func TestInterruptedOperationIsFinishedAsItsHostShows(t *testing.T) {
 		"its source has stopped it":       {"SAVE_MIGRATE", together(fromKVM1, on(outside, onlyFiles)), success},
 		"its files have not left":         {"PROLOG_MIGRATE", together(fromKVM1, on(outside, onlyFiles), on(aliveHost, onlyFiles)), retry},
 		"its files have arrived":          {"PROLOG_MIGRATE", together(fromKVM1, on(aliveHost, onlyFiles)), success},
+		"its disks are removed":           {"EPILOG", together(), success},
+		"its disks may not be removed":    {"EPILOG", on(aliveHost, onlyFiles), retry},
 		"its files are still on its host": {"EPILOG_UNDEPLOY", on(aliveHost, onlyFiles), retry},
 		"its files have left its host":    {"EPILOG_UNDEPLOY", together(), success},
 	} {
@@ -102,6 +104,14 @@ func TestOperationIsNotTouchedWhileAnythingWorksOnIt(t *testing.T) {
 		if got := said(interruptedVM("BACKUP", c.change).Facts); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestRemovalThatFailedAgainGetsNoFurtherRetry(t *testing.T) {
+	began := func(f *Comparison) { f.edit(func(d *oned.Details) { d.Placements[0].Epilog = at(-30 * time.Minute) }) }
+	f := interruptedVM("EPILOG_FAILURE", together(began, ordered("onevm recover --retry 12")))
+	if got, want := said(f.Facts), "operator onevm recover --success 12"; got != want {
+		t.Errorf("%q, want %q", got, want)
 	}
 }
 

@@ -74,6 +74,10 @@ func (c vmCase) failed() []Finding {
 		return c.order(OrderRetry, "its start was interrupted by the restart of the front-end. This is the second step")
 	case began.IsZero():
 		return nil
+	case c.state.Name == "EPILOG_FAILURE" && !c.details.NeedsCopyBack && retried.After(began):
+		// OpenNebula's script for Ceph fails at an image that is gone, so another retry would fail too.
+		return interrupted(c.operator("keepone has repeated the removal of its files, and that has failed, perhaps because some were gone. "+
+			"The command deletes the VM. Remove what `onevm show` lists of its disks and its directory afterwards", OrderSuccess))
 	case c.wasContinuedAfter(began):
 		return interrupted(c.operator("keepone has continued its interrupted operation, and that has failed. `onevm show` shows the reason", c.orderToRepeat()))
 	case retried.After(began):
