@@ -19,11 +19,11 @@ const (
 	// The operator acts without being told.
 	afterLie         // a fence device has reported the VM's machine as off while it was on
 	afterLostLog     // `keepone recover` has lost what keepone knew of the VM
-	afterLostDriver  // the front-end has ended during an operation, and no machine of the VM was lost
 	afterOwnShutdown // its user has shut it down from inside, and wants it to run again
 
 	// The operator acts only when the status names the VM.
 	afterRollback        // no host has confirmed the VM since the database was turned back
+	afterLostDriver      // the front-end has ended during an operation, and no machine of the VM was lost
 	afterFailedStart     // a start of the VM has failed on a host that runs
 	afterFailedMigration // the VM runs on the target of a migration that OpenNebula takes for failed
 	afterRestartLimit    // keepone has restarted the VM too often
