@@ -32,7 +32,7 @@ func formCloud(ctx context.Context, l *lab.Lab) (subject, error) {
 		return subject{}, err
 	}
 	for _, n := range [stormVMs]*lab.Node{holder, c.AnyUp(holder)} {
-		if _, err := s.Create(ctx, n, ""); err != nil {
+		if _, err := s.Create(ctx, n, fmt.Sprint("NAME = storm-", n.Name)); err != nil {
 			return subject{}, err
 		}
 	}
@@ -55,6 +55,7 @@ func (s *storm) cloudUnhealthy(ctx context.Context) error {
 			continue
 		}
 		if !g.Runs() {
+			s.startIfAtLimit(ctx, g)
 			return fmt.Errorf("virtual machine %d has the state %d and the LCM state %d", g.ID, g.State, g.LCM)
 		}
 		if err := s.writesAgain(g.ID); err != nil {
@@ -69,6 +70,17 @@ func (s *storm) cloudUnhealthy(ctx context.Context) error {
 		return errors.New("a monitor or an OSD of Ceph is missing")
 	}
 	return nil
+}
+
+// startIfAtLimit follows the advice of the status for a VM that keepone has restarted too often. A storm gets there within minutes.
+func (s *storm) startIfAtLimit(ctx context.Context, g cloud.VM) {
+	if g.State != cloud.VMPoweroff {
+		return
+	}
+	out, _ := s.AnyUp().Exec(ctx, s.Program(), "status", "--all") // with a problem the exit code is 1
+	if strings.Contains(strings.Join(strings.Fields(out), " "), "VM "+g.Name+": it has reached the limit") && s.estate.Act(ctx, g.ID, "resume") == nil {
+		s.tell.Say("        an operator starts virtual machine %d, which has reached its limit of restarts", g.ID)
+	}
 }
 
 // vmProgress is the newest write of a virtual machine.

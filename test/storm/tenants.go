@@ -100,8 +100,7 @@ func migrateIfInUse(ctx context.Context, o *cloud.Cloud, id int, target *lab.Nod
 	return o.Migrate(ctx, id, target, isLive)
 }
 
-// judgeTenant adds the user's VMs that have run twice or are stuck unnoticed to the verdict. It deletes those that the status names,
-// so that the status can come to rest.
+// judgeTenant adds the user's VMs that have run twice or are stuck unnoticed to the verdict, and then deletes all.
 func (s *storm) judgeTenant(ctx context.Context, v *verdict) {
 	s.tenant.stop()
 	named, err := s.estate.AwaitUsableOrNamed(ctx, finishTime)
@@ -119,10 +118,20 @@ func (s *storm) judgeTenant(ctx context.Context, v *verdict) {
 		}
 	}
 	s.estate.All = append(s.estate.All, s.tenant.created...)
+	s.deleteTenantVMs(ctx)
+}
+
+// deleteTenantVMs lets the status come to rest.
+func (s *storm) deleteTenantVMs(ctx context.Context) {
 	const deleteVM = 3
-	for _, g := range named {
-		if _, err := s.estate.Oned(ctx, "one.vm.recover", g.ID, deleteVM); err != nil {
-			s.Logf("delete virtual machine %d: %v", g.ID, err)
+	all, err := s.estate.VMs(ctx)
+	for _, g := range all {
+		if isOfTenant(g.Name) {
+			_, failure := s.estate.Oned(ctx, "one.vm.recover", g.ID, deleteVM)
+			err = errors.Join(err, failure)
 		}
+	}
+	if err != nil {
+		s.Logf("delete the user's virtual machines: %v", err)
 	}
 }
