@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -48,13 +49,22 @@ func (d documents) list() ([]uint64, error) {
 	if err != nil {
 		return nil, err
 	}
+	type document struct {
+		ID     int    `xml:"ID"`
+		Number uint64 `xml:"NAME"`
+	}
 	var pool struct {
-		Numbers []uint64 `xml:"DOCUMENT>NAME"`
+		Documents []document `xml:"DOCUMENT"`
 	}
 	if err := xml.Unmarshal([]byte(text), &pool); err != nil {
 		return nil, fmt.Errorf("read documents: %w", err)
 	}
-	return pool.Numbers, nil
+	slices.SortFunc(pool.Documents, func(a, b document) int { return a.ID - b.ID }) // OpenNebula lists the newest first
+	var numbers []uint64
+	for _, d := range pool.Documents {
+		numbers = append(numbers, d.Number)
+	}
+	return numbers, nil
 }
 
 func (d documents) count() (int, error) {

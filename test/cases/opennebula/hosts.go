@@ -14,10 +14,10 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// byHook leaves the virtual machines of lost hosts to OpenNebula's host hook.
+// byHook leaves the virtual machines of lost hosts to OpenNebula's host hook, and the repairs to an operator.
 func byHook(c *harness.Cluster) {
 	cloud.WithKVMHost(c)
-	c.Document = strings.Replace(c.Document, "\n[[host]]", "\n[service.opennebula]\nrestart_by = \"hook\"\n\n[[host]]", 1)
+	c.Document = strings.Replace(c.Document, "\n[[host]]", "\n[service.opennebula]\nrestart_by = \"hook\"\nreconcile = \"report\"\n\n[[host]]", 1)
 }
 
 // hostsOfOpenNebula breaks one KVM host after the other, and then the node of the front-end. From the

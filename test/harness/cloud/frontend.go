@@ -148,12 +148,13 @@ func (o *Cloud) Deploy(ctx context.Context, host, template string) (int, error) 
 	return id, err
 }
 
-// VMs returns the virtual machines that are not done.
+// VMs returns the virtual machines that are not done, oldest first.
 func (o *Cloud) VMs(ctx context.Context) ([]VM, error) {
 	var pool struct {
 		VMs []VM `xml:"VM"`
 	}
 	err := o.Read(ctx, &pool, "one.vmpool.info", -2, -1, -1, -1)
+	slices.SortFunc(pool.VMs, func(a, b VM) int { return a.ID - b.ID })
 	return pool.VMs, err
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -89,11 +90,11 @@ func (c *cloud) extendedVMList(call methodCall) string {
 	return c.page(call, c.crowd.vms, crowdVMBytes)
 }
 
-// page returns the guests and some VMs of the crowd. As in OpenNebula, each VM has only the last record of its history, and
-// an end below -1 is the size of a page whose offset is the start. It needs c.mu.
+// page returns the guests and some VMs of the crowd. As in OpenNebula, the newest guest comes first, each VM has only the
+// last record of its history, and an end below -1 is the size of a page whose offset is the start. It needs c.mu.
 func (c *cloud) page(call methodCall, others, size int) string {
 	var listed []*storedVM
-	for _, g := range c.vms {
+	for _, g := range slices.Backward(c.vms) {
 		if g.State != stateDone {
 			listed = append(listed, g)
 		}

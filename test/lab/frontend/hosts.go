@@ -61,12 +61,12 @@ func (c *cloud) storeHost(h *host) {
 	c.store("host", h.ID, h)
 }
 
-// hostList returns the hosts without their monitoring data, as one.hostpool.info does.
+// hostList returns the hosts without their monitoring data and the newest first, as one.hostpool.info does.
 func (c *cloud) hostList() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var all strings.Builder
-	for _, h := range c.hosts {
+	for _, h := range slices.Backward(c.hosts) {
 		all.WriteString(c.hostXML(h, ""))
 	}
 	return all.String() + c.crowd.hostList()
