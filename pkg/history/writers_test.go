@@ -98,7 +98,7 @@ func productStrings(t *testing.T) string {
 // writtenInParts lists, by pattern, the string literals of the writers that assemble a reason from several parts.
 var writtenInParts = map[string][]string{
 	"stopped: this node shuts down":                            {"stopped: ", "this node shuts down"},
-	"{command}: {detail}":                                      {"%s: host %s was %s", "%s %s: %s %s"},
+	"{command}: {detail}":                                      {"%s: %s was %s", "%s %s: %s %s"},
 	"restore drill from {text}":                                {"restore drill", "%s from %s, requested by %s: %s"},
 	"restore drill from {text}, requested by {user}: {detail}": {"%s from %s, requested by %s: %s"},
 	"restore drill from {text}, requested by {user}: passed with the backup of {time}": {"passed with the backup of "},

@@ -16,7 +16,7 @@ func (r *repair) stopStalledMoves(ctx context.Context, found []reconcile.Finding
 		}
 		wasRunning, err := r.server.Operations.StopMove(ctx, r.service, *f.StalledMove)
 		if err == nil && wasRunning {
-			reason := fmt.Sprintf("stopped the migration of VM %s to %s, which does not respond; requested by %s", f.Name, f.Host, r.by)
+			reason := fmt.Sprintf("stop the migration of VM %s: %s does not respond; requested by %s", f.Name, f.Host, r.by)
 			r.say(reason)
 			err = r.server.Commit(ctx, core.AddEvent{EventKind: core.EventRepair, Service: r.service, Node: r.server.Node, Reason: reason})
 		}
