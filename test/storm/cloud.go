@@ -2,11 +2,13 @@ package storm
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/harness/cloud"
 	"github.com/keepone-ha/keepone/test/lab"
@@ -81,6 +83,20 @@ func (s *storm) startIfAtLimit(ctx context.Context, g cloud.VM) {
 	if strings.Contains(strings.Join(strings.Fields(out), " "), "VM "+g.Name+": it has reached the limit") && s.estate.Act(ctx, g.ID, "resume") == nil {
 		s.tell.Say("        an operator starts virtual machine %d, which has reached its limit of restarts", g.ID)
 	}
+}
+
+// onlyLimitLeavesVMsUnprotected reports whether there are unprotected VMs, and all of them have used up their restarts. That warning
+// is true for an hour after a storm.
+func (s *storm) onlyLimitLeavesVMsUnprotected(ctx context.Context) bool {
+	out, _ := s.Keepone(ctx, s.AnyUp(), "vm", "list", "--unprotected", "-o", "json") // with such a VM the exit code is 1
+	var list opennebula.VMList
+	if json.Unmarshal([]byte(out), &list) != nil || len(list.VMs) == 0 {
+		return false
+	}
+	isOther := func(r opennebula.Reason) bool { return r.Kind != opennebula.ReasonRestartLimit }
+	return !slices.ContainsFunc(list.VMs, func(vm opennebula.VMProtection) bool {
+		return len(vm.Reasons) == 0 || slices.ContainsFunc(vm.Reasons, isOther)
+	})
 }
 
 // vmProgress is the newest write of a virtual machine.

@@ -331,6 +331,9 @@ func (s *storm) remaining(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	for _, p := range now.Problems {
+		if strings.Contains(p.Text, "not protected") && s.onlyLimitLeavesVMsUnprotected(ctx) {
+			continue
+		}
 		left = append(left, fmt.Sprintf("keepone status still complains: %s: %s", p.About, p.Text))
 	}
 	if s.managed != nil {
