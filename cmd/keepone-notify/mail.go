@@ -22,7 +22,11 @@ var errAddress = errors.New("\"from\" or \"to\" is not a mail address with a dom
 // compose returns the settings of a URL, and a mail with all the headers that strict servers require.
 func compose(u *url.URL, o notify.Order) (*smtp.Config, *mail.Msg, error) {
 	var service smtp.Service
-	if err := service.Initialize(u, nil); err != nil {
+	err := service.Initialize(u, nil)
+	if errors.Is(err, smtp.ErrInvalidAddress) {
+		return nil, nil, errAddress
+	}
+	if err != nil {
 		return nil, nil, fmt.Errorf("read url: %w", err)
 	}
 	c := service.Config

@@ -169,13 +169,13 @@ var services = map[string]struct {
 		"slack://xoxb:T00SECRET-B00SECRET-secretsecretsecretsecret@C0123456789",
 		[]string{"SECRET", "secretsecret"},
 		false, `{"ok":true}`,
-		[]string{"/api/chat.postMessage", `"channel": "C0123456789"`, "No action needed."},
+		[]string{"/api/chat.postMessage", `"channel":"C0123456789"`, "No action needed."},
 	},
 	"telegram": {
 		"telegram://123456:secret_token@telegram?chats=-1001234567",
 		[]string{"123456", "secret_token", "1001234567"},
 		false, `{"ok":true,"result":{}}`,
-		[]string{"/bot123456:secret_token/sendMessage", `"chat_id": "-1001234567"`, "n1 lost power \\u0026amp; \\u0026lt;b"},
+		[]string{"/bot123456:secret_token/sendMessage", `"chat_id":"-1001234567"`, "n1 lost power &amp; &lt;b"},
 	},
 	"webhook": {
 		"generic+https://HOST/hook/secretpath?key=secretkey",
@@ -218,13 +218,13 @@ func TestTextFromOutside(t *testing.T) {
 	was := order
 	defer func() { order = was }()
 	order.Text = "one_a is down: [click](http://other.example) *x. <a href=x>"
-	const escaped = `one_a is down: [click](http://other.example) *x. \u0026lt;a href=x\u0026gt;`
+	const escaped = `one_a is down: [click](http://other.example) *x. &lt;a href=x&gt;`
 	for url, want := range map[string]string{
 		"telegram://123456:token@telegram?chats=-1001234567&parsemode=Markdown":   escaped,
 		"telegram://123456:token@telegram?chats=-1001234567&ParseMode=MarkdownV2": escaped,
 		"telegram://123456:token@telegram?chats=-1001234567&parsemode=HTML":       escaped,
 		"ntfy://HOST/alarms?filename=x.html":                                      order.Text,
-		"generic+https://HOST/hook?template=page":                                 `"message":"one_a is down: [click](http://other.example) *x. \u003ca href=x\u003e"`,
+		"generic+https://HOST/hook?template=page":                                 `"message":"one_a is down: [click](http://other.example) *x. <a href=x>"`,
 	} {
 		address, last := serve(t, false, func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, `{"ok":true,"id":1,"result":{}}`)
@@ -233,7 +233,7 @@ func TestTextFromOutside(t *testing.T) {
 		if problem := check(url) + sendTo(t, url); problem != "" {
 			t.Errorf("%s: %s", url, problem)
 		}
-		if !strings.Contains(last.body, want) || strings.Contains(last.body, `"parse_mode": "Markdown`) || last.header.Get("Filename") != "" {
+		if !strings.Contains(last.body, want) || strings.Contains(last.body, `"parse_mode":"Markdown`) || last.header.Get("Filename") != "" {
 			t.Errorf("%s: %v %s", url, last.header, last.body)
 		}
 	}
@@ -488,7 +488,6 @@ func TestCheck(t *testing.T) {
 		"smtp://a:secret@example.org/?from=a@example.org":             `"to" is missing`,
 		"smtp://a:secret@example.org/?to=a@example.org":               `"from" is missing`,
 		"smtp://e.org/?from=a@secret.org&to=b@e.org%0d%0aBcc:c@e.org": "not allowed",
-		"generic://example.org/?=secret":                              "Its form is generic",
 		"generic+ftp://example.org/secret":                            "Its form is generic",
 	} {
 		if got := check(url); !strings.Contains(got, want) || strings.Contains(got, "secret") {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,10 +87,11 @@ func flagError(_ *cobra.Command, err error) error {
 	switch {
 	case invalid.GetFlag().Value.Type() == "bool":
 		reason = "it must be true or false"
-	case errors.Is(err, strconv.ErrRange):
+	case strings.Contains(invalid.GetFlag().Value.Type(), "int"):
 		reason = "the number is too large"
-	case errors.Is(err, strconv.ErrSyntax):
-		reason = "it must be a whole number, 0 or more"
+		if _, err := strconv.ParseUint(invalid.GetValue(), 0, 64); errors.Is(err, strconv.ErrSyntax) {
+			reason = "it must be a whole number, 0 or more"
+		}
 	}
 	return console.WrongUsage(fmt.Errorf("invalid value %q for --%s: %s", invalid.GetValue(), invalid.GetFlag().Name, reason))
 }

@@ -212,6 +212,8 @@ func TestReconcileSlowly(t *testing.T) {
 		cloud.Takes = 5 * time.Second
 		keep(t, s, 20*time.Minute)
 		time.Sleep(cloud.Takes) // the last call ends
+		cloud.Mu.Lock()
+		defer cloud.Mu.Unlock()
 		if busy := time.Duration(cloud.Calls) * cloud.Takes; busy > 5*time.Minute {
 			t.Errorf("oned was busy for %s of 20 minutes", busy)
 		}
