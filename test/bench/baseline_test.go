@@ -127,7 +127,13 @@ func TestChosen(t *testing.T) {
 			t.Errorf("%s: got %q, %v", name, got, err)
 		}
 	}
-	if all, err := chosen(""); err != nil || len(all) != len(benches) {
-		t.Errorf("got %d of %d, %v", len(all), len(benches), err)
+	withStandIn := 0 // the others need FRONTEND
+	for _, b := range benches {
+		if !b.isReal {
+			withStandIn++
+		}
+	}
+	if all, err := chosen(""); err != nil || len(all) != withStandIn {
+		t.Errorf("got %d of %d, %v", len(all), withStandIn, err)
 	}
 }

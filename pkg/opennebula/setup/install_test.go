@@ -39,6 +39,7 @@ type fake struct {
 
 func newFake(t *testing.T) *fake {
 	f := &fake{t: t, root: t.TempDir()}
+	f.oned.Hooks = make([]string, 3) // deleted ones, so that a new hook does not get the ID 0
 	f.write(hookScript, "the hook", 0o755)
 	f.write(script, "exit 1", 0o750)
 	return f
