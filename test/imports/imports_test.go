@@ -327,6 +327,16 @@ func TestCoreIsPure(t *testing.T) {
 	}
 }
 
+func TestDecisionsAboutVMsArePure(t *testing.T) {
+	for _, p := range list(t, "./pkg/opennebula/restart/decide") {
+		for _, i := range p.Imports {
+			if slices.Contains([]string{"context", "log/slog", "os", "sync", module + "pkg/base/clock"}, i) {
+				t.Errorf("pkg/opennebula/restart/decide imports %s", i)
+			}
+		}
+	}
+}
+
 // What the cases of several features share belongs in test/harness.
 func TestCasesAreImportedOnlyByTheirList(t *testing.T) {
 	for _, p := range list(t, "./test/...") {

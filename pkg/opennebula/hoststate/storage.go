@@ -54,3 +54,14 @@ func (m Machine) isStillCutOff(s *core.State) bool {
 	fence := opennebula.StorageFenceOf(s, m.Name)
 	return fence.IsProven() && fence.Proven == m.Fence.Proven
 }
+
+// AssumeOff returns the machine as it would be after a proof, for a prediction. An earlier storage fence does not limit that proof.
+func (m Machine) AssumeOff() Machine {
+	return Machine{Name: m.Name, IsNode: m.IsNode, State: Off, Down: m.Down}
+}
+
+// AssumeCutOff returns the machine as it would be after a storage fence for some VMs, for a prediction.
+func (m Machine) AssumeCutOff(vms []int) Machine {
+	silent := Machine{Name: m.Name, IsNode: m.IsNode, State: Silent, Down: m.Down}
+	return silent.withStorageFence(opennebula.StorageFence{Step: opennebula.FenceBlocked, Proven: m.Down + 1, VMs: opennebula.SortedSet(vms)})
+}

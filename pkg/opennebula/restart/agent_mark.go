@@ -8,17 +8,18 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // This file marks a host while keepone has set it offline to restart its monitoring agent. The mark is in OpenNebula's
 // database, so it is also in a snapshot of that moment, and it outlasts the row of the loss. Without the mark, the host
 // would look like one that an operator has set offline.
 
-func (r *Restarter) markAgentRestart(ctx context.Context, h *host, restarts bool) error {
+func (k *hostKeeper) markAgentRestart(ctx context.Context, h *decide.Host, restarts bool) error {
 	if h.RestartsAgent == restarts {
 		return nil
 	}
-	if err := r.Cloud.MarkAgentRestart(ctx, h.ID, restarts); err != nil {
+	if err := k.Cloud.MarkAgentRestart(ctx, h.ID, restarts); err != nil {
 		return err
 	}
 	h.RestartsAgent = restarts
@@ -32,37 +33,37 @@ func (l *loss) isOfflineForAgent() bool {
 
 // enableWithNewAgent enables a host that no loss covers, and makes OpenNebula start its monitoring agent. If it is
 // interrupted, finishAgentRestarts completes the work.
-func (r *Restarter) enableWithNewAgent(ctx context.Context, state *core.State, h *host) error {
-	if err := r.markAgentRestart(ctx, h, true); err != nil {
+func (k *hostKeeper) enableWithNewAgent(ctx context.Context, state *core.State, h *decide.Host) error {
+	if err := k.markAgentRestart(ctx, h, true); err != nil {
 		return err
 	}
-	if err := r.Cloud.SetHost(ctx, h.ID, oned.OfflineHost); err != nil {
+	if err := k.Cloud.SetHost(ctx, h.ID, oned.OfflineHost); err != nil {
 		return err
 	}
 	h.State = oned.HostOffline
 	if err := clock.Pause(ctx, offlinePause); err != nil {
 		return err
 	}
-	if err := r.endOffline(ctx, state, h); err != nil {
+	if err := k.endOffline(ctx, state, h); err != nil {
 		return err
 	}
-	return r.markAgentRestart(ctx, h, false)
+	return k.markAgentRestart(ctx, h, false)
 }
 
 // finishAgentRestarts handles the marked hosts that no loss covers. Such hosts remain after a rollback, and after the
 // removal of a node.
-func (r *Restarter) finishAgentRestarts(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
-	for _, h := range s.hosts {
+func (k *hostKeeper) finishAgentRestarts(ctx context.Context, state *core.State, s *decide.Inventory, losses []*loss) error {
+	for _, h := range s.Hosts {
 		isInProgress := slices.ContainsFunc(losses, func(l *loss) bool {
 			return l.isProven() && l.host == h && l.Return == opennebula.ReturnAgentDue
 		})
 		if !h.RestartsAgent || isInProgress {
 			continue
 		}
-		if err := r.endOffline(ctx, state, h); err != nil {
+		if err := k.endOffline(ctx, state, h); err != nil {
 			return err
 		}
-		if err := r.markAgentRestart(ctx, h, false); err != nil {
+		if err := k.markAgentRestart(ctx, h, false); err != nil {
 			return err
 		}
 	}
@@ -70,14 +71,14 @@ func (r *Restarter) finishAgentRestarts(ctx context.Context, state *core.State, 
 }
 
 // endOffline enables a host if it is offline. A drained node is left to `keepone undrain`.
-func (r *Restarter) endOffline(ctx context.Context, state *core.State, h *host) error {
+func (k *hostKeeper) endOffline(ctx context.Context, state *core.State, h *decide.Host) error {
 	switch {
 	case h.State != oned.HostOffline:
 		return nil
-	case state.Nodes[h.machine.Name].Standby:
-		return r.Cloud.MarkDrained(ctx, h.ID, true)
+	case state.Nodes[h.Machine.Name].Standby:
+		return k.Cloud.MarkDrained(ctx, h.ID, true)
 	}
-	if err := r.enable(ctx, h); err != nil {
+	if err := k.enable(ctx, h); err != nil {
 		return err
 	}
 	h.State = oned.HostInit

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // This file keeps OpenNebula's own automation from sending VMs to a host that has fallen silent. OpenNebula would notice that only
@@ -29,76 +30,76 @@ type cordons struct {
 
 // cordon disables the hosts of silent machines, and deletes the plans that involve a machine that is away. It does not call
 // OpenNebula while all machines are up. sweep enables a host again, unless it becomes a loss.
-func (r *Restarter) cordon(ctx context.Context, state *core.State, machines []hoststate.Machine) error {
+func (k *hostKeeper) cordon(ctx context.Context, state *core.State, machines []hoststate.Machine) error {
 	isSilent, isAnyAway, isAnyNew := map[core.NodeName]bool{}, false, false
 	for _, m := range machines {
 		isSilent[m.Name] = m.State == hoststate.Silent
 		isAnyAway = isAnyAway || m.State == hoststate.Silent || m.State == hoststate.Off
-		isAnyNew = isAnyNew || (m.State == hoststate.Silent && !r.cordons.done[m.Name])
+		isAnyNew = isAnyNew || (m.State == hoststate.Silent && !k.cordons.done[m.Name])
 	}
-	maps.DeleteFunc(r.cordons.done, func(name core.NodeName, _ bool) bool {
-		r.swept = r.swept && isSilent[name]
+	maps.DeleteFunc(k.cordons.done, func(name core.NodeName, _ bool) bool {
+		k.swept = k.swept && isSilent[name]
 		return !isSilent[name]
 	})
-	if !isAnyNew && (!isAnyAway || clock.Since(ctx, r.cordons.plansAt) < plansEvery) {
+	if !isAnyNew && (!isAnyAway || clock.Since(ctx, k.cordons.plansAt) < plansEvery) {
 		return nil
 	}
-	r.cordons.plansAt = clock.Now(ctx)
-	offers, err := r.Cloud.Offers(ctx)
+	k.cordons.plansAt = clock.Now(ctx)
+	offers, err := k.Cloud.Offers(ctx)
 	if err != nil {
 		return err
 	}
 	hosts := matchHosts(state, offers, machines)
 	for _, h := range hosts {
-		if isSilent[h.machine.Name] && !r.cordons.done[h.machine.Name] && h.HasLibvirt() && h.State != oned.HostOffline {
-			r.cordons.done[h.machine.Name] = false // it may get its mark, although the next call fails
-			if err := r.disableHost(ctx, h, "disabled a silent host in OpenNebula"); err != nil {
+		if isSilent[h.Machine.Name] && !k.cordons.done[h.Machine.Name] && h.HasLibvirt() && h.State != oned.HostOffline {
+			k.cordons.done[h.Machine.Name] = false // it may get its mark, although the next call fails
+			if err := k.disableHost(ctx, h, "disabled a silent host in OpenNebula"); err != nil {
 				return err
 			}
 		}
 	}
 	for name, silent := range isSilent {
 		if silent {
-			r.cordons.done[name] = true
+			k.cordons.done[name] = true
 		}
 	}
-	return r.deletePlans(ctx, hosts)
+	return k.deletePlans(ctx, hosts)
 }
 
 // deletePlans deletes each plan that would move a VM to or from a host that is away. A plan that is only a proposal stays while the
 // host may be back in a moment.
-func (r *Restarter) deletePlans(ctx context.Context, hosts []*host) error {
+func (k *hostKeeper) deletePlans(ctx context.Context, hosts []*decide.Host) error {
 	plans := map[int]oned.Plan{}
 	var failures []error
 	for _, h := range hosts {
-		if h.machine.State != hoststate.Silent && !h.isOff() {
+		if h.Machine.State != hoststate.Silent && !h.IsOff() {
 			continue
 		}
 		plan, isRead := plans[h.Cluster]
 		if !isRead {
 			var err error
-			plan, err = r.Cloud.Plan(ctx, h.Cluster)
+			plan, err = k.Cloud.Plan(ctx, h.Cluster)
 			failures = append(failures, err)
 			plans[h.Cluster] = plan
 		}
 		involvesHost := func(move oned.PlannedMove) bool { return move.Host == h.ID || slices.Contains(h.VMs, move.VM) }
-		if (plan.IsRunning || h.isOff()) && slices.ContainsFunc(plan.Open, involvesHost) {
-			failures = append(failures, r.deletePlan(ctx, h))
+		if (plan.IsRunning || h.IsOff()) && slices.ContainsFunc(plan.Open, involvesHost) {
+			failures = append(failures, k.deletePlan(ctx, h))
 			plans[h.Cluster] = oned.Plan{}
 		}
 	}
 	return errors.Join(failures...)
 }
 
-func (r *Restarter) deletePlan(ctx context.Context, h *host) error {
-	if err := r.Cloud.DeletePlan(ctx, h.Cluster); err != nil {
+func (k *hostKeeper) deletePlan(ctx context.Context, h *decide.Host) error {
+	if err := k.Cloud.DeletePlan(ctx, h.Cluster); err != nil {
 		return err
 	}
 	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	_, err := r.Cluster.Propose(ctx, core.AddEvent{
-		EventKind: core.EventRepair, Service: r.Service, Node: r.Node,
-		Reason: fmt.Sprintf("onecluster plandelete %d: the plan would have migrated VMs to or from %s, which does not respond", h.Cluster, h.machine.Name),
+	_, err := k.Cluster.Propose(ctx, core.AddEvent{
+		EventKind: core.EventRepair, Service: k.Service, Node: k.Node,
+		Reason: fmt.Sprintf("onecluster plandelete %d: the plan would have migrated VMs to or from %s, which does not respond", h.Cluster, h.Machine.Name),
 	})
 	return err
 }

@@ -11,49 +11,34 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // This file polls the machines for VMs that have crashed. A node is polled all the time, because that is one call of its
 // keeponed. A standalone host needs a login, and is polled only while its heartbeats or the stored crashes give a reason.
 
-const (
-	crashPoll = 2 * time.Second
-	// crashesValid is the age up to which a start relies on a machine's list. It races a user who starts the VM, and a guest
-	// that then shuts down.
-	crashesValid = 3 * crashPoll
-)
-
-// crashReading is the last response of a machine.
-type crashReading struct {
-	askedAt time.Time
-	crashes []libvirt.Crash
-	failure string // of a later query
-}
-
-// of returns the newest crash of a VM, or the zero value.
-func (r crashReading) of(vm int) libvirt.Crash {
-	if at := slices.IndexFunc(r.crashes, func(c libvirt.Crash) bool { return c.VM == vm }); at >= 0 {
-		return r.crashes[at]
-	}
-	return libvirt.Crash{}
+// crashWatcher finds the VMs that have crashed.
+type crashWatcher struct {
+	*run
+	crashWatch crashWatch
 }
 
 // crashWatch contains the readings. Its zero value is ready for use.
 type crashWatch struct {
 	mu       sync.Mutex
-	readings map[core.NodeName]crashReading
+	readings map[core.NodeName]decide.CrashReading
 	polling  map[core.NodeName]bool
 	changes  int
 }
 
 // watchCrashes polls the machines until ctx is canceled.
-func (r *Restarter) watchCrashes(ctx context.Context) {
+func (w *crashWatcher) watchCrashes(ctx context.Context) {
 	var polls clock.Group
 	defer polls.Wait()
 	for {
-		state, _ := r.Cluster.Watch()
-		for _, machine := range r.machinesToPoll(&state) {
-			if !r.crashWatch.begin(machine.Name) {
+		state, _ := w.Cluster.Watch()
+		for _, machine := range w.machinesToPoll(&state) {
+			if !w.crashWatch.begin(machine.Name) {
 				continue
 			}
 			polls.Go(ctx, func(ctx context.Context) {
@@ -64,24 +49,24 @@ func (r *Restarter) watchCrashes(ctx context.Context) {
 				askedAt := clock.Now(ctx)
 				ctx, cancel := clock.WithTimeout(ctx, queryTimeout)
 				defer cancel()
-				crashes, err := r.Machines.Crashes(ctx, node, cmp.Or(machine.HostName, string(machine.Name)))
-				r.crashWatch.end(machine.Name, askedAt, crashes, err)
+				crashes, err := w.Machines.Crashes(ctx, node, cmp.Or(machine.HostName, string(machine.Name)))
+				w.crashWatch.end(machine.Name, askedAt, crashes, err)
 			})
 		}
-		if clock.Pause(ctx, crashPoll) != nil {
+		if clock.Pause(ctx, decide.CrashPoll) != nil {
 			return
 		}
 	}
 }
 
-func (r *Restarter) machinesToPoll(state *core.State) []core.NodeSpec {
-	if setup, restarts := opennebula.Restarts(state, r.Service); !restarts || setup.CrashesSince.IsZero() {
+func (w *crashWatcher) machinesToPoll(state *core.State) []core.NodeSpec {
+	if setup, restarts := opennebula.Restarts(state, w.Service); !restarts || setup.CrashesSince.IsZero() {
 		return nil
 	}
-	down := opennebula.CrashedOf(state, r.Service).Down
+	down := opennebula.CrashedOf(state, w.Service).Down
 	var hosts map[core.NodeName]core.HostView
 	if len(state.Spec.Hosts) > 0 {
-		hosts = r.Cluster.OwnView(*state).Hosts
+		hosts = w.Cluster.OwnView(*state).Hosts
 	}
 	return slices.DeleteFunc(slices.Clone(state.Spec.Machines()), func(m core.NodeSpec) bool {
 		host, isStandalone := hosts[m.Name]
@@ -89,7 +74,7 @@ func (r *Restarter) machinesToPoll(state *core.State) []core.NodeSpec {
 			return m.Witness || state.Nodes[m.Name].State != core.NodeOnline
 		}
 		hasCrashed := func(c libvirt.Crash) bool { return c.Since == libvirt.StillDown }
-		hadCrash := slices.ContainsFunc(r.crashWatch.reading(m.Name).crashes, hasCrashed)
+		hadCrash := slices.ContainsFunc(w.crashWatch.reading(m.Name).Crashes, hasCrashed)
 		isAwaited := slices.ContainsFunc(down, func(c opennebula.Crash) bool { return c.Machine == m.Name })
 		hasReason := host.HasCrash || hadCrash || isAwaited
 		return host.Live != core.LiveOnline || !hasReason
@@ -102,7 +87,7 @@ func (w *crashWatch) begin(machine core.NodeName) bool {
 	defer w.mu.Unlock()
 	if w.polling == nil {
 		w.polling = map[core.NodeName]bool{}
-		w.readings = map[core.NodeName]crashReading{}
+		w.readings = map[core.NodeName]decide.CrashReading{}
 	}
 	isIdle := !w.polling[machine]
 	w.polling[machine] = true
@@ -116,19 +101,19 @@ func (w *crashWatch) end(machine core.NodeName, askedAt time.Time, crashes []lib
 	delete(w.polling, machine)
 	last := w.readings[machine]
 	if err != nil {
-		last.failure = core.Truncate(err.Error(), maxReason)
+		last.Failure = core.Truncate(err.Error(), decide.MaxReason)
 		w.readings[machine] = last
 		return
 	}
 	isSame := func(a, b libvirt.Crash) bool { return a.VM == b.VM && a.At.Equal(b.At) && a.Since == b.Since }
-	wasOutdated := askedAt.Sub(last.askedAt) > crashesValid
-	if !slices.EqualFunc(crashes, last.crashes, isSame) || (wasOutdated && len(crashes) > 0) {
+	wasOutdated := askedAt.Sub(last.AskedAt) > decide.CrashesValid
+	if !slices.EqualFunc(crashes, last.Crashes, isSame) || (wasOutdated && len(crashes) > 0) {
 		w.changes++
 	}
-	w.readings[machine] = crashReading{askedAt: askedAt, crashes: crashes}
+	w.readings[machine] = decide.CrashReading{AskedAt: askedAt, Crashes: crashes}
 }
 
-func (w *crashWatch) reading(machine core.NodeName) crashReading {
+func (w *crashWatch) reading(machine core.NodeName) decide.CrashReading {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.readings[machine]

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 func (w *world) Crashes(_ context.Context, _ core.NodeName, name string) ([]libvirt.Crash, error) {
@@ -157,7 +158,7 @@ func TestCrashDuringAnOperationWaitsForItsDriver(t *testing.T) {
 
 // crashUntilLimit leaves the VM down at its limit of restarts.
 func (w *world) crashUntilLimit(vm *worldVM) {
-	for range maxRestarts {
+	for range decide.MaxRestarts {
 		w.change(time.Minute, func() { w.crash(vm, n1) })
 		w.wantStarted(vm, true)
 	}
@@ -176,7 +177,7 @@ func TestRestartsAreLimitedForAnHour(t *testing.T) {
 		w.wantStarted(vm, false)
 		w.pass(2 * time.Minute)
 		w.wantStarted(vm, true)
-		if len(w.events()) != maxRestarts-1 {
+		if len(w.events()) != decide.MaxRestarts-1 {
 			t.Errorf("the events are %q", w.events())
 		}
 	})
@@ -186,7 +187,7 @@ func TestLostHostsCountForTheLimit(t *testing.T) {
 	inWorld(t, func(w *world) {
 		vm := w.addVM("RUNNING", n1)
 		w.watchCrashes()
-		for range maxRestarts - 1 {
+		for range decide.MaxRestarts - 1 {
 			w.change(time.Minute, func() { w.crash(vm, n1) })
 		}
 		w.change(time.Minute, func() { w.boot(n1) })

@@ -20,8 +20,8 @@ func TestClientOfAnotherNodeThatMayRunIsSpared(t *testing.T) {
 		state.Spec.Nodes = append(state.Spec.Nodes, core.NodeSpec{Name: name, Links: []netip.Addr{netip.MustParseAddr(address)}})
 	}
 	s := newSurvey()
-	s.hosts[n1].machine.State = hoststate.Up // it has booted
-	s.hosts[n3].machine.State = hoststate.Off
+	s.Hosts[n1].Machine.State = hoststate.Up // it has booted
+	s.Hosts[n3].Machine.State = hoststate.Off
 	for name, c := range map[string]struct {
 		client string
 		spared bool
@@ -32,7 +32,7 @@ func TestClientOfAnotherNodeThatMayRunIsSpared(t *testing.T) {
 		"a node that is not a host": {"10.0.0.4:0/1", true},
 		"an unknown address":        {"10.0.0.9:0/1", false},
 	} {
-		if got := isOfOtherNode(state, s, s.hosts[n1], c.client); got != c.spared {
+		if got := isOfOtherNode(state, s, s.Hosts[n1], c.client); got != c.spared {
 			t.Errorf("%s: spared is %t", name, got)
 		}
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -46,11 +48,39 @@ type filePut struct {
 	ended time.Time
 }
 
+// filePuts contains the newest transfer of each VM. Commands for several VMs are sent at the same time.
+type filePuts struct {
+	mu   sync.Mutex
+	byVM map[int]*filePut
+}
+
+func (p *filePuts) of(vm int) *filePut {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.byVM[vm]
+}
+
+func (p *filePuts) set(vm int, put *filePut) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byVM == nil {
+		p.byVM = map[int]*filePut{}
+	}
+	p.byVM[vm] = put
+}
+
+// keepOnly forgets the transfers of the VMs without a record. Such a VM may have run, and changed its files.
+func (p *filePuts) keepOnly(known decide.Records) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.byVM, func(vm int, _ *filePut) bool { return known[vm] == nil })
+}
+
 // readCopies enters which VMs have a copy of their files. After a failure they wait for their hosts, until a later pass.
-func (r *Restarter) readCopies(ctx context.Context, s *inventory) {
+func (r *cloudReader) readCopies(ctx context.Context, s *decide.Inventory) {
 	var vms []int
 	for _, vm := range slices.Sorted(maps.Keys(s.Details)) {
-		if vmstate.NeedsCopy(s.Details[vm], s.host(s.Details[vm].Last().HostID).Offer) {
+		if vmstate.NeedsCopy(s.Details[vm], s.Host(s.Details[vm].Last().HostID).Offer) {
 			vms = append(vms, vm)
 		}
 	}
@@ -58,7 +88,7 @@ func (r *Restarter) readCopies(ctx context.Context, s *inventory) {
 		return
 	}
 	isNew := func(vm int) bool { _, isKnown := slices.BinarySearch(r.copies.vms, vm); return !isKnown }
-	isReusable := r.running != nil && s.now.Sub(r.copies.at) < copiedValid && !slices.ContainsFunc(vms, isNew)
+	isReusable := r.running != nil && s.Now.Sub(r.copies.at) < copiedValid && !slices.ContainsFunc(vms, isNew)
 	if !isReusable {
 		ctx, cancel := clock.WithTimeout(ctx, copiedTimeout)
 		defer cancel()
@@ -70,21 +100,21 @@ func (r *Restarter) readCopies(ctx context.Context, s *inventory) {
 
 // hasFilesOn reports whether the files of a VM are on its new host. Otherwise it starts their transfer, which continues
 // after the pass. A host on which that fails does not get the VM, because OpenNebula would boot it with empty variables.
-func (r *Restarter) hasFilesOn(ctx context.Context, s *inventory, vm int, record *vmRecord, target *host) bool {
+func (snd *sender) hasFilesOn(ctx context.Context, s *decide.Inventory, vm int, record *decide.Record, target *decide.Host) bool {
 	d := s.Details[vm]
-	if !vmstate.NeedsCopy(d, s.host(d.Last().HostID).Offer) {
+	if !vmstate.NeedsCopy(d, s.Host(d.Last().HostID).Offer) {
 		return true
 	}
-	put := record.put
+	put := snd.puts.of(vm)
 	isOutdated := put != nil && isClosed(put.done) && (put.host != target.ID || clock.Since(ctx, put.ended) > putValid)
 	if put == nil || isOutdated {
 		put = &filePut{host: target.ID, done: make(chan struct{})}
-		record.put = put
-		r.querying.Go(r.running, func(ctx context.Context) {
+		snd.puts.set(vm, put)
+		snd.querying.Go(snd.running, func(ctx context.Context) {
 			defer close(put.done)
 			ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 			defer cancel()
-			put.err = r.Files.Put(ctx, vm, target.Name)
+			put.err = snd.Files.Put(ctx, vm, target.Name)
 			put.ended = clock.Now(ctx)
 		})
 		_, _ = clock.Wait(ctx, putWait, put.done)
@@ -93,10 +123,10 @@ func (r *Restarter) hasFilesOn(ctx context.Context, s *inventory, vm int, record
 		return false
 	}
 	if put.err != nil {
-		r.Log.Warn("can't put the files of a VM on its new host", "service", string(r.Service), "vm", vm, "host", target.Name, "err", put.err)
-		cause := "keepone can't put its files on " + target.Name + ": " + core.Truncate(put.err.Error(), maxReason)
-		record.refusedHosts[target.ID] = refusal{at: clock.Now(ctx), text: cause}
-		record.put = nil
+		snd.Log.Warn("can't put the files of a VM on its new host", "service", string(snd.Service), "vm", vm, "host", target.Name, "err", put.err)
+		cause := "keepone can't put its files on " + target.Name + ": " + core.Truncate(put.err.Error(), decide.MaxReason)
+		record.RefusedHosts[target.ID] = decide.Refusal{At: clock.Now(ctx), Text: cause}
+		snd.puts.set(vm, nil)
 	}
 	return put.err == nil
 }

@@ -1,15 +1,15 @@
 package restart
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -23,23 +23,23 @@ func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebul
 		return forecast, err
 	}
 	s, err := r.readForForecast(ctx, &state, view)
-	if err != nil || s.hostOf(node) == nil {
+	if err != nil || s.HostOf(node) == nil {
 		return forecast, err
 	}
-	lost := s.hostOf(node)
-	if err := r.readDetails(ctx, s, func(vm oned.VM) bool { return vm.HostID == lost.ID && vm.State == oned.StateActive }); err != nil {
+	lost := s.HostOf(node)
+	if err := r.reader.readDetails(ctx, s, func(vm oned.VM) bool { return vm.HostID == lost.ID && vm.State == oned.StateActive }); err != nil {
 		return forecast, err
 	}
-	poweredOff, cutOff := s.simulateLoss(lost, requirementResults{})
-	forecast.Starts, forecast.Waits = s.startsAndWaits(poweredOff.plan)
+	poweredOff, cutOff := s.SimulateLoss(lost)
+	forecast.Starts, forecast.Waits = startsAndWaits(s, poweredOff)
 
 	obstacle := opennebula.FenceObstacles(&state, r.Service)[node]
 	fence := opennebula.StorageForecast{Obstacle: obstacle.Kind, Detail: obstacle.Detail, Starts: map[string][]int{}, Waits: []opennebula.Wait{}}
 	if !obstacle.Exists() {
 		now := r.Cluster.Now()
-		wait := core.Patience(&state, view, now, r.intervention(core.StorageFenceForVMs, &loss{machine: lost.machine, host: lost}))
+		wait := core.Patience(&state, view, now, r.fencer.intervention(core.StorageFenceForVMs, &loss{machine: lost.Machine, host: lost}))
 		fence.After = max(wait.Until.Sub(now).Round(time.Second), state.GuestsAfter(r.Service)).Seconds()
-		fence.Starts, fence.Waits = s.startsAndWaits(cutOff.plan)
+		fence.Starts, fence.Waits = startsAndWaits(s, cutOff)
 	}
 	forecast.StorageFence = &fence
 	return forecast, nil
@@ -52,27 +52,26 @@ func (r *Restarter) ForecastAll(ctx context.Context, state *core.State, view cor
 	if err != nil {
 		return protection.Forecast{}, err
 	}
-	if err := r.readDetails(ctx, s, func(oned.VM) bool { return true }); err != nil {
+	if err := r.reader.readDetails(ctx, s, func(oned.VM) bool { return true }); err != nil {
 		return protection.Forecast{}, err
 	}
-	return s.forecastAll(ctx)
+	return forecastAll(ctx, s)
 }
 
 // forecastAll is ForecastAll for an inventory that has the details of all VMs.
-func (s *inventory) forecastAll(ctx context.Context) (protection.Forecast, error) {
+func forecastAll(ctx context.Context, s *decide.Inventory) (protection.Forecast, error) {
 	var forecast protection.Forecast
-	s.assumeMigrationsSucceed()
-	results := requirementResults{}
+	assumeMigrationsSucceed(s)
 	ifPoweredOff, ifCutOff := map[int]protection.Outcome{}, map[int]protection.Outcome{}
-	for _, h := range s.hosts {
+	for _, h := range s.Hosts {
 		if err := ctx.Err(); err != nil {
 			return forecast, err
 		}
-		forecast.Hosts = append(forecast.Hosts, protection.Host{Offer: h.Offer, Machine: h.machine, SharesNameOf: h.sharesNameOf})
-		poweredOff, cutOff := s.simulateLoss(h, results)
-		for vm := range poweredOff.plan {
-			ifPoweredOff[vm] = poweredOff.outcomeOf(vm)
-			ifCutOff[vm] = cutOff.outcomeOf(vm)
+		forecast.Hosts = append(forecast.Hosts, protection.Host{Offer: h.Offer, Machine: h.Machine, SharesNameOf: h.SharesNameOf})
+		poweredOff, cutOff := s.SimulateLoss(h)
+		for vm := range poweredOff {
+			ifPoweredOff[vm] = outcomeOf(poweredOff[vm])
+			ifCutOff[vm] = outcomeOf(cutOff[vm])
 		}
 	}
 	for _, vm := range s.VMs {
@@ -85,23 +84,23 @@ func (s *inventory) forecastAll(ctx context.Context) (protection.Forecast, error
 }
 
 // readForForecast returns an inventory in which each usable host has responded that it runs no VM of another host.
-func (r *Restarter) readForForecast(ctx context.Context, state *core.State, view core.View) (*inventory, error) {
-	s, err := r.read(ctx, state, r.powerReader().Machines(ctx, state, view))
+func (r *Restarter) readForForecast(ctx context.Context, state *core.State, view core.View) (*decide.Inventory, error) {
+	s, err := r.reader.read(ctx, state, r.powerReader().Machines(ctx, state, view))
 	if err != nil {
 		return nil, err
 	}
-	for _, h := range s.hosts {
-		if h.isUp() && !opennebula.StorageFenceOf(state, h.machine.Name).IsActive() {
-			h.response = response{askedAt: s.now, domains: map[int]bool{}}
+	for _, h := range s.Hosts {
+		if h.IsUp() && !opennebula.StorageFenceOf(state, h.Machine.Name).IsActive() {
+			h.Response = decide.Response{AskedAt: s.Now, Domains: map[int]bool{}}
 		}
 	}
-	s.asked = true
+	s.Asked = true
 	return s, nil
 }
 
 // assumeMigrationsSucceed treats a VM that is being migrated as running on its target, because the forecast is shown
 // for longer than a migration takes.
-func (s *inventory) assumeMigrationsSucceed() {
+func assumeMigrationsSucceed(s *decide.Inventory) {
 	for vm, details := range s.Details {
 		if vmstate.Of(details).Phase == vmstate.Migrating {
 			details.LCM = oned.LCMRunning
@@ -110,113 +109,25 @@ func (s *inventory) assumeMigrationsSucceed() {
 	}
 }
 
-// simulatedLoss is the plan for the VMs of one host.
-type simulatedLoss struct {
-	plan  plan
-	kinds map[int]opennebula.ReasonKind // of the VMs that wait
-}
-
-func (l simulatedLoss) outcomeOf(vm int) protection.Outcome {
-	d := l.plan[vm]
-	if d.target != nil {
-		return protection.Outcome{Target: d.target.Name}
+// outcomeOf returns a decision as package protection needs it.
+func outcomeOf(d decide.Decision) protection.Outcome {
+	switch {
+	case d.Target != nil:
+		return protection.Outcome{Target: d.Target.Name}
+	case d.Outcome == decide.Waiting:
+		return protection.Outcome{Kind: cmp.Or(d.Kind, opennebula.ReasonOperator), Text: d.Reason}
 	}
-	return protection.Outcome{Kind: l.kinds[vm], Text: d.reason}
-}
-
-// simulateLoss runs the policy and the placement of a real restart for the active VMs of a host: once for a host that
-// is proven off, and once for a storage fence. The second case moves fewer VMs, so their targets may differ.
-func (s *inventory) simulateLoss(lost *host, results requirementResults) (poweredOff, cutOff simulatedLoss) {
-	before := *lost
-	defer func() { *lost = before }()
-	// A new value, because an earlier storage fence of the machine must not limit the simulated proof.
-	lost.machine = hoststate.Machine{Name: before.machine.Name, IsNode: before.machine.IsNode, State: hoststate.Off, Down: before.machine.Down}
-	lost.response = response{}
-
-	poweredOff = simulatedLoss{plan: plan{}, kinds: map[int]opennebula.ReasonKind{}}
-	records := map[int]*vmRecord{}
-	var uncovered []int
-	for _, vm := range s.VMs {
-		if vm.HostID != lost.ID || vm.State != oned.StateActive {
-			continue
-		}
-		records[vm.ID] = &vmRecord{since: s.now}
-		c := s.caseOf(vm.ID, *records[vm.ID])
-		d := c.decide()
-		poweredOff.plan[vm.ID] = d
-		if d.outcome == waiting {
-			poweredOff.kinds[vm.ID] = c.kindOfWait(d)
-		}
-		if d.moves && s.uncutWrites(vm.ID, lost) != "" {
-			uncovered = append(uncovered, vm.ID)
-		}
-	}
-	cutOff = simulatedLoss{plan: maps.Clone(poweredOff.plan), kinds: maps.Clone(poweredOff.kinds)}
-	s.placeSimulated(poweredOff, lost, records, results)
-	if len(uncovered) == 0 {
-		return poweredOff, poweredOff
-	}
-	for _, vm := range uncovered {
-		cutOff.plan[vm] = waitFor(opennebula.ForProof, "%s, so only a switched PDU protects it from a pulled plug", s.uncutWrites(vm, lost))
-		cutOff.kinds[vm] = opennebula.ReasonOutsideCeph
-	}
-	s.placeSimulated(cutOff, lost, records, results)
-	return poweredOff, cutOff
-}
-
-// kindOfWait classifies a decision of the policy to wait.
-func (c vmCase) kindOfWait(d decision) opennebula.ReasonKind {
-	kind, _ := vmstate.ClassifyObstacle(c.details, c.own.Offer, c.Storage.For(c.id))
-	if d.waitsFor == opennebula.ForHost && kind != "" {
-		return kind
-	}
-	if c.restarts[c.id] >= maxRestarts {
-		return opennebula.ReasonRestartLimit
-	}
-	return opennebula.ReasonOperator
-}
-
-// placeSimulated chooses the targets, and classifies the VMs that get none.
-func (s *inventory) placeSimulated(l simulatedLoss, lost *host, records map[int]*vmRecord, results requirementResults) {
-	for vm, rank := range s.placeWith(results, l.plan, records, len(l.plan)) {
-		switch {
-		case rank == rankRequirements:
-			l.kinds[vm] = opennebula.ReasonRequirements
-		case rank == rankNetwork:
-			l.kinds[vm] = opennebula.ReasonNetwork
-		case rank == rankRules:
-			l.kinds[vm] = opennebula.ReasonVMGroup
-		case rank == rankCapacity:
-			l.kinds[vm] = opennebula.ReasonCapacity
-		case s.hasUnmonitoredPeer(lost):
-			l.kinds[vm] = opennebula.ReasonUnmonitored
-			l.plan[vm] = waitFor(opennebula.ForHost, "OpenNebula does not monitor the other hosts of its cluster")
-		default:
-			l.kinds[vm] = opennebula.ReasonNoOtherHost
-		}
-	}
-}
-
-// hasUnmonitoredPeer reports whether an enabled host could take VMs of the lost one if OpenNebula monitored it.
-func (s *inventory) hasUnmonitoredPeer(lost *host) bool {
-	for _, h := range s.hosts {
-		isUnmonitored := h.State.Failed() || h.State == oned.HostInit
-		mayBeUp := h.machine.Name == "" || h.isUp()
-		if h.isPeerOf(lost) && isUnmonitored && mayBeUp {
-			return true
-		}
-	}
-	return false
+	return protection.Outcome{}
 }
 
 // startsAndWaits returns the VMs of a plan by their targets, and those that wait. Neither result is nil.
-func (s *inventory) startsAndWaits(p plan) (map[string][]int, []opennebula.Wait) {
+func startsAndWaits(s *decide.Inventory, p decide.Plan) (map[string][]int, []opennebula.Wait) {
 	starts := map[string][]int{}
-	vms := s.inOrder(p)
+	vms := s.InOrder(p)
 	for _, vm := range vms {
-		if target := p[vm].target; target != nil {
+		if target := p[vm].Target; target != nil {
 			starts[target.Name] = append(starts[target.Name], vm)
 		}
 	}
-	return starts, append([]opennebula.Wait{}, s.waitsOf(p, vms)...)
+	return starts, append([]opennebula.Wait{}, waitsOf(s, p, vms)...)
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // lossOfN1 returns the open loss of n1, which went down a second after the VMs of the inventory were started.
-func (s *inventory) lossOfN1() *loss {
-	h := s.hosts[n1]
-	h.machine.Down = s.at.Add(time.Second)
-	return &loss{Loss: opennebula.Loss{Open: true, Down: h.machine.Down, Times: opennebula.LossTimes{Proven: h.machine.Down}}, machine: h.machine, host: h}
+func lossOfN1(s *decide.Inventory) *loss {
+	h := s.Hosts[n1]
+	h.Machine.Down = s.At.Add(time.Second)
+	return &loss{Loss: opennebula.Loss{Open: true, Down: h.Machine.Down, Times: opennebula.LossTimes{Proven: h.Machine.Down}}, machine: h.Machine, host: h}
 }
 
 func TestWhichVMsALossHasHit(t *testing.T) {
@@ -33,9 +34,9 @@ func TestWhichVMsALossHasHit(t *testing.T) {
 		"it was suspended meanwhile": {"SUSPENDED", []int{n1}, false},
 	} {
 		s := newSurvey()
-		vm := s.add(c.state, c.hosts...)
-		s.change(vm, func(d *oned.Details) { d.State, d.LCM = stateNumbers(c.state) })
-		l := s.lossOfN1()
+		vm := add(s, c.state, c.hosts...)
+		changeVM(s, vm, func(d *oned.Details) { d.State, d.LCM = stateNumbers(c.state) })
+		l := lossOfN1(s)
 		l.addHitVMs(s)
 		if slices.Contains(l.Pending, vm) != c.want || slices.Contains(l.Migrating, vm) != (c.want && c.state == "MIGRATE") {
 			t.Errorf("%s: %+v", name, l.Loss)
@@ -45,10 +46,10 @@ func TestWhichVMsALossHasHit(t *testing.T) {
 
 func TestVMThatARebootedHostRunsIsNotHit(t *testing.T) {
 	s := newSurvey()
-	down, runs := s.add("RUNNING", n1), s.add("RUNNING", n1)
-	s.hosts[n1].machine.State = hoststate.Up
-	s.hosts[n1].domains = map[int]bool{runs: false}
-	l := s.lossOfN1()
+	down, runs := add(s, "RUNNING", n1), add(s, "RUNNING", n1)
+	s.Hosts[n1].Machine.State = hoststate.Up
+	s.Hosts[n1].Domains = map[int]bool{runs: false}
+	l := lossOfN1(s)
 	for range 2 {
 		l.addHitVMs(s)
 	}
@@ -60,13 +61,13 @@ func TestVMThatARebootedHostRunsIsNotHit(t *testing.T) {
 // Cluster time skips the half hour, so the loss seems to be newer than the end of the VM.
 func TestVMIsHitAlthoughTheClusterWasOffSince(t *testing.T) {
 	s := newSurvey()
-	vm := s.add("POWEROFF", n1)
+	vm := add(s, "POWEROFF", n1)
 	s.Details[vm].Placements[0].Action = oned.ActionMonitor
-	s.Details[vm].Placements[0].RunEnd = s.now.Add(time.Minute)
-	l := s.lossOfN1()
-	s.history = []core.Event{{At: s.at, Wall: s.now}}
-	s.at = s.at.Add(2 * time.Minute)
-	s.now = s.now.Add(32 * time.Minute)
+	s.Details[vm].Placements[0].RunEnd = s.Now.Add(time.Minute)
+	l := lossOfN1(s)
+	s.History = []core.Event{{At: s.At, Wall: s.Now}}
+	s.At = s.At.Add(2 * time.Minute)
+	s.Now = s.Now.Add(32 * time.Minute)
 	l.addHitVMs(s)
 	if !slices.Contains(l.Pending, vm) {
 		t.Errorf("the VM is not pending: %+v", l.Loss)
@@ -84,12 +85,12 @@ func TestBootDoesNotHideAStorageFence(t *testing.T) {
 		"an earlier loss has handled it": {fence.Proven, false},
 	} {
 		s := newSurvey()
-		vm := s.add("POWEROFF", n1)
-		h := s.hosts[n1]
-		h.machine = hoststate.Machine{
+		vm := add(s, "POWEROFF", n1)
+		h := s.Hosts[n1]
+		h.Machine = hoststate.Machine{
 			State: hoststate.Up, Proof: core.ProofRebooted, Heard: core.Time(10 * time.Minute), Down: core.Time(11 * time.Minute), Fence: fence,
 		}
-		l := &loss{Loss: opennebula.Loss{Down: c.lastLoss}, machine: h.machine, host: h}
+		l := &loss{Loss: opennebula.Loss{Down: c.lastLoss}, machine: h.Machine, host: h}
 		l.begin(&core.State{}, 0)
 		l.addHitVMs(s)
 		if slices.Contains(l.Pending, vm) != c.isHit {
@@ -111,10 +112,10 @@ func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
 		"a start was tried on the dead host":     {hoststate.Off, time.Minute, false, true},
 	} {
 		s := newSurvey()
-		vm := s.add("RUNNING", n1)
-		s.Details[vm].Placements[0].Run = s.now.Add(c.started)
-		s.hosts[n1].machine.State = c.state
-		l := s.lossOfN1()
+		vm := add(s, "RUNNING", n1)
+		s.Details[vm].Placements[0].Run = s.Now.Add(c.started)
+		s.Hosts[n1].Machine.State = c.state
+		l := lossOfN1(s)
 		l.Left = []int{vm}
 		l.addHitVMs(s)
 		if slices.Contains(l.Left, vm) != c.staysOff || slices.Contains(l.Pending, vm) != c.isPending {
@@ -149,7 +150,7 @@ func TestDetailsAreReadOnlyForVMsThatMayBeHit(t *testing.T) {
 		"it precedes a rollback":    {listed("RUNNING", n1, 0), func(l *loss) { l.isOutdated = true }, false},
 		"the machine is not a host": {listed("RUNNING", n1, 0), func(l *loss) { l.host = nil }, false},
 	} {
-		l := newSurvey().lossOfN1()
+		l := lossOfN1(newSurvey())
 		c.change(l)
 		if got := l.concerns(c.vm); got != c.want {
 			t.Errorf("%s: %t", name, got)
@@ -163,64 +164,24 @@ func TestOnlyAProvenLossOfThePresentVolumeGetsVMs(t *testing.T) {
 		"it is only silent":      func(l *loss) { l.Down = 0 },
 		"it precedes a rollback": func(l *loss) { l.isOutdated = true },
 	} {
-		s, state := newSurvey(), newState()
-		s.add("RUNNING", n1)
-		l := s.lossOfN1()
+		s := newSurvey()
+		add(s, "RUNNING", n1)
+		l := lossOfN1(s)
 		change(l)
-		r := Restarter{Service: "one", memory: newMemory()}
-		if p := r.planFor(&state, s, []*loss{l}); len(p) > 0 {
+		if p := listWanted(s, []*loss{l}); len(p) > 0 {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
 }
 
-func TestTimerOfAVMRestartsWithEachChange(t *testing.T) {
-	for name, c := range map[string]struct {
-		change          func(*inventory)
-		restarts, fresh bool // its timer; its attempts
-	}{
-		"nothing":         {func(*inventory) {}, false, false},
-		"another state":   {func(s *inventory) { s.change(0, func(d *oned.Details) { d.LCM = oned.LCMRunning }) }, true, false},
-		"another host":    {func(s *inventory) { s.Details[0].Placements[0].HostID = n3 }, true, true},
-		"a new placement": {func(s *inventory) { s.Details[0].Placements[0].Start = s.now }, true, false},
-		"another loss":    {func(s *inventory) { s.hosts[n2].machine.Down = core.Time(time.Hour) }, false, true},
-	} {
-		s, r := newSurvey(), Restarter{memory: newMemory()}
-		vm := s.add("BOOT", n2)
-		r.trackVM(s, vm).attempts.count = 1
-		s.now = s.now.Add(time.Minute)
-		c.change(s)
-		if record := r.trackVM(s, vm); record.since.Equal(s.now) != c.restarts || (record.attempts.count == 0) != c.fresh {
-			t.Errorf("%s: %+v", name, record)
-		}
-	}
-}
-
-func TestOnlyVMsThatAreStillDownKeepTheirRecords(t *testing.T) {
-	r := Restarter{memory: newMemory()}
-	r.vms = map[int]*vmRecord{1: {}, 2: {}, 3: {}}
-	r.forgetVMs(plan{1: {outcome: waiting}, 2: {outcome: runsAgain}})
-	if len(r.vms) != 1 || r.vms[1] == nil {
-		t.Errorf("%v", r.vms)
-	}
-}
-
 func TestOnlyOperationsOfOthersOnLiveHostsOccupyTheDrivers(t *testing.T) {
-	s, r := newSurvey(), Restarter{memory: newMemory()}
-	s.add("BACKUP", n2)
-	r.vms[s.add("BOOT", n2)] = &vmRecord{}
-	s.add("RUNNING", n2)
-	s.add("BOOT", n1)
-	r.vms[s.add("BOOT", n3)] = &vmRecord{started: true}
-	if got := r.countOperations(s); got != 2 {
+	s, r := newSurvey(), New(Parts{})
+	add(s, "BACKUP", n2)
+	r.vms[add(s, "BOOT", n2)] = &decide.Record{}
+	add(s, "RUNNING", n2)
+	add(s, "BOOT", n1)
+	r.vms[add(s, "BOOT", n3)] = &decide.Record{Started: true}
+	if got := r.reader.countOperations(s); got != 2 {
 		t.Errorf("%d operations, want 2", got)
-	}
-}
-
-func TestOpenNebulaDecidesWhetherAHostWithoutHeartbeatsIsUp(t *testing.T) {
-	for state, want := range map[oned.HostState]bool{oned.HostMonitored: true, oned.HostDisabled: true, oned.HostError: false, oned.HostOffline: false} {
-		if h := (host{Offer: oned.Offer{Host: oned.Host{State: state}}}); h.isUp() != want {
-			t.Errorf("%s: want %t", state, want)
-		}
 	}
 }

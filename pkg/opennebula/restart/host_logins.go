@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 	"github.com/keepone-ha/keepone/pkg/opennebula/logins"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // This file keeps a host that is back disabled until its logins work in all directions. A machine that replaces a dead one has
@@ -35,11 +36,11 @@ type loginCheck struct {
 
 // hasAllLogins reports whether the logins of a host have passed a check since its boot. If not, it starts the next check in the
 // background, and records in the loss what is missing.
-func (r *Restarter) hasAllLogins(s *inventory, l *loss) bool {
-	check := r.loginChecks[l.host.ID]
+func (k *hostKeeper) hasAllLogins(s *decide.Inventory, l *loss) bool {
+	check := k.loginChecks[l.host.ID]
 	if check == nil || check.down != l.Down {
 		check = &loginCheck{down: l.Down}
-		r.loginChecks[l.host.ID] = check
+		k.loginChecks[l.host.ID] = check
 	}
 	select {
 	case check.faults = <-check.running:
@@ -50,33 +51,33 @@ func (r *Restarter) hasAllLogins(s *inventory, l *loss) bool {
 		return true
 	}
 	pause := sshdAgain
-	if len(check.faults) > 0 && (ssh.IsRefusal(check.faults[0].Cause) || s.at.Sub(l.Down) >= bootTime) {
+	if len(check.faults) > 0 && (ssh.IsRefusal(check.faults[0].Cause) || s.At.Sub(l.Down) >= bootTime) {
 		pause = loginsAgain
 		l.Obstacle, l.Advice = describeLogins(l.host, check.faults)
 	}
-	if check.running == nil && s.now.Sub(check.began) >= pause {
-		result, name, peers := make(chan []logins.Fault, 1), l.host.Name, s.peersInUse(l.host)
-		check.running, check.began = result, s.now
-		r.querying.Go(r.running, func(ctx context.Context) { result <- r.Machines.CheckLogins(ctx, name, peers) })
+	if check.running == nil && s.Now.Sub(check.began) >= pause {
+		result, name, peers := make(chan []logins.Fault, 1), l.host.Name, peersInUse(s, l.host)
+		check.running, check.began = result, s.Now
+		k.querying.Go(k.running, func(ctx context.Context) { result <- k.Machines.CheckLogins(ctx, name, peers) })
 	}
 	return false
 }
 
 // peersInUse returns the names of the hosts with which a host may exchange VMs.
-func (s *inventory) peersInUse(h *host) []string {
+func peersInUse(s *decide.Inventory, h *decide.Host) []string {
 	var names []string
-	for _, other := range s.hosts {
-		if other.isPeerOf(h) && other.isUp() && other.State == oned.HostMonitored {
+	for _, other := range s.Hosts {
+		if other.IsPeerOf(h) && other.IsUp() && other.State == oned.HostMonitored {
 			names = append(names, other.Name)
 		}
 	}
 	return names
 }
 
-func describeLogins(h *host, faults []logins.Fault) (obstacle, advice string) {
+func describeLogins(h *decide.Host, faults []logins.Fault) (obstacle, advice string) {
 	var texts, steps []string
 	for _, fault := range faults[:min(len(faults), maxNamedLogins)] {
-		texts = append(texts, core.Truncate(fault.Text(), maxReason))
+		texts = append(texts, core.Truncate(fault.Text(), decide.MaxReason))
 		if step := fault.Advice(); !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // This file queries hypervisors for their running VMs. A query runs in the background with libvirt's own timeout, and a pass
@@ -31,11 +32,10 @@ const (
 	responseValid = 2*queryTimeout + restingPause
 )
 
-// response is what a hypervisor has said.
-type response struct {
-	askedAt time.Time
-	domains libvirt.Domains // nil if it has not responded
-	failure string          // why not
+// hypervisors asks the hosts which VMs they run.
+type hypervisors struct {
+	*run
+	queries map[queryKey]*queries
 }
 
 // queryKey identifies the queries to one host by one way.
@@ -46,7 +46,7 @@ type queryKey struct {
 
 // queries contains the last response for one queryKey, and the query that is running.
 type queries struct {
-	last    response
+	last    decide.Response
 	isSlow  bool // a pass has waited in vain, so the next passes don't wait
 	running *query
 }
@@ -55,7 +55,7 @@ type queries struct {
 type query struct {
 	askedAt  time.Time
 	done     chan struct{}
-	response response
+	response decide.Response
 	took     time.Duration
 }
 
@@ -74,37 +74,37 @@ func (q *queries) collect(patience time.Duration) {
 }
 
 // queriesOf returns the queries to a host, with a response that has arrived since the last pass.
-func (r *Restarter) queriesOf(key queryKey, patience time.Duration) *queries {
-	q := r.queries[key]
+func (v *hypervisors) queriesOf(key queryKey, patience time.Duration) *queries {
+	q := v.queries[key]
 	if q == nil {
 		q = &queries{}
-		r.queries[key] = q
+		v.queries[key] = q
 	}
 	q.collect(patience)
 	return q
 }
 
 // routeTo returns the way by which a host is queried.
-func routeTo(h *host, byLogin bool) route {
-	if h.machine.IsNode && !byLogin {
-		return route{node: h.machine.Name}
+func routeTo(h *decide.Host, byLogin bool) route {
+	if h.Machine.IsNode && !byLogin {
+		return route{node: h.Machine.Name}
 	}
 	return route{host: h.Name}
 }
 
 // adoptEarlyQuery takes over the Preparer's query, unless this Restarter has a newer one.
-func (r *Restarter) adoptEarlyQuery(q *queries, by route, patience time.Duration) {
-	early := r.Preparer.takeQuery(by)
-	if early != nil && q.running == nil && early.askedAt.After(q.last.askedAt) {
+func (v *hypervisors) adoptEarlyQuery(q *queries, by route, patience time.Duration) {
+	early := v.Preparer.takeQuery(by)
+	if early != nil && q.running == nil && early.askedAt.After(q.last.AskedAt) {
 		q.running = early
 		q.collect(patience)
 	}
 }
 
 // startQuery queries a host in the background, unless a query is already running.
-func (r *Restarter) startQuery(q *queries, by route) {
+func (v *hypervisors) startQuery(q *queries, by route) {
 	if q.running == nil {
-		q.running = startQuery(r.running, &r.querying, r.Machines, by)
+		q.running = startQuery(v.running, &v.querying, v.Machines, by)
 	}
 }
 
@@ -113,25 +113,25 @@ func startQuery(ctx context.Context, querying *clock.Group, machines Machines, b
 	querying.Go(ctx, func(ctx context.Context) {
 		defer close(started.done)
 		started.response = askHypervisor(ctx, machines, by)
-		started.response.askedAt = started.askedAt
+		started.response.AskedAt = started.askedAt
 		started.took = clock.Since(ctx, started.askedAt)
 	})
 	return started
 }
 
-func askHypervisor(ctx context.Context, machines Machines, by route) response {
+func askHypervisor(ctx context.Context, machines Machines, by route) decide.Response {
 	ctx, cancel := clock.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	domains, err := machines.Domains(ctx, by.node, cmp.Or(by.host, string(by.node)))
 	switch {
 	case err == nil && domains == nil:
-		return response{domains: libvirt.Domains{}}
+		return decide.Response{Domains: libvirt.Domains{}}
 	case err == nil:
-		return response{domains: domains}
+		return decide.Response{Domains: domains}
 	case ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded):
-		return response{failure: fmt.Sprintf("no response within %s", queryTimeout)}
+		return decide.Response{Failure: fmt.Sprintf("no response within %s", queryTimeout)}
 	}
-	return response{failure: core.Truncate(err.Error(), maxReason)}
+	return decide.Response{Failure: core.Truncate(err.Error(), decide.MaxReason)}
 }
 
 // await waits for a running query until patience has passed since began.
@@ -147,29 +147,29 @@ func (q *queries) await(ctx context.Context, began time.Time, patience time.Dura
 }
 
 // responseOf returns the last response of a host, unless it is too old or from before the host's boot.
-func (s *inventory) responseOf(h *host, q *queries) response {
-	isFromEarlierBoot := h.machine.Down != 0 && q.last.askedAt.Before(s.wall(h.machine.Down))
-	if q.last.askedAt.IsZero() || isFromEarlierBoot || s.now.Sub(q.last.askedAt) > responseValid {
-		return response{failure: fmt.Sprintf("no response within %s", queryWait)}
+func responseOf(s *decide.Inventory, h *decide.Host, q *queries) decide.Response {
+	isFromEarlierBoot := h.Machine.Down != 0 && q.last.AskedAt.Before(s.Wall(h.Machine.Down))
+	if q.last.AskedAt.IsZero() || isFromEarlierBoot || s.Now.Sub(q.last.AskedAt) > responseValid {
+		return decide.Response{Failure: fmt.Sprintf("no response within %s", queryWait)}
 	}
 	return q.last
 }
 
 // isDue reports whether a host has to be queried again.
-func (s *inventory) isDue(h *host, q *queries, maxAge time.Duration) bool {
-	return s.now.Sub(s.responseOf(h, q).askedAt) >= maxAge
+func isDue(s *decide.Inventory, h *decide.Host, q *queries, maxAge time.Duration) bool {
+	return s.Now.Sub(responseOf(s, h, q).AskedAt) >= maxAge
 }
 
 // askAhead starts the queries that ask would, without waiting for them.
-func (r *Restarter) askAhead(s *inventory) {
-	for _, h := range s.hosts {
-		if !h.isUp() || !h.HasLibvirt() {
+func (v *hypervisors) askAhead(s *decide.Inventory) {
+	for _, h := range s.Hosts {
+		if !h.IsUp() || !h.HasLibvirt() {
 			continue
 		}
-		q := r.queriesOf(queryKey{host: h.ID}, queryWait)
-		r.adoptEarlyQuery(q, routeTo(h, false), queryWait)
-		if s.isDue(h, q, queryAgain) {
-			r.startQuery(q, routeTo(h, false))
+		q := v.queriesOf(queryKey{host: h.ID}, queryWait)
+		v.adoptEarlyQuery(q, routeTo(h, false), queryWait)
+		if isDue(s, h, q, queryAgain) {
+			v.startQuery(q, routeTo(h, false))
 		}
 	}
 }
@@ -177,53 +177,53 @@ func (r *Restarter) askAhead(s *inventory) {
 // ask finds out which VMs run on the hosts that are up. The hosts in needed are always queried, so that their response is
 // newer than OpenNebula's state of their VMs. With testLogins it also finds the nodes that respond to keepone but not to the
 // front-end, such as one whose sshd has not started yet.
-func (r *Restarter) ask(ctx context.Context, s *inventory, needed map[int]bool, testLogins bool) {
+func (v *hypervisors) ask(ctx context.Context, s *decide.Inventory, needed map[int]bool, testLogins bool) {
 	began := clock.Now(ctx)
-	direct := make([]*queries, len(s.hosts))
-	logins := make([]*queries, len(s.hosts))
-	for i, h := range s.hosts {
-		if !h.isUp() || !h.HasLibvirt() {
-			delete(r.queries, queryKey{host: h.ID})
-			delete(r.queries, queryKey{host: h.ID, byLogin: true})
+	direct := make([]*queries, len(s.Hosts))
+	logins := make([]*queries, len(s.Hosts))
+	for i, h := range s.Hosts {
+		if !h.IsUp() || !h.HasLibvirt() {
+			delete(v.queries, queryKey{host: h.ID})
+			delete(v.queries, queryKey{host: h.ID, byLogin: true})
 			continue
 		}
-		direct[i] = r.queriesOf(queryKey{host: h.ID}, queryWait)
+		direct[i] = v.queriesOf(queryKey{host: h.ID}, queryWait)
 		if !needed[h.ID] {
-			r.adoptEarlyQuery(direct[i], routeTo(h, false), queryWait)
+			v.adoptEarlyQuery(direct[i], routeTo(h, false), queryWait)
 		}
-		if needed[h.ID] || s.isDue(h, direct[i], queryAgain) {
-			r.startQuery(direct[i], routeTo(h, false))
+		if needed[h.ID] || isDue(s, h, direct[i], queryAgain) {
+			v.startQuery(direct[i], routeTo(h, false))
 		}
-		if testLogins && h.machine.IsNode && h.State == oned.HostMonitored { // other hosts are queried through a login anyway
-			logins[i] = r.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
-			r.adoptEarlyQuery(logins[i], routeTo(h, true), loginWait)
-			if s.isDue(h, logins[i], loginAgain) {
-				r.startQuery(logins[i], routeTo(h, true))
+		if testLogins && h.Machine.IsNode && h.State == oned.HostMonitored { // other hosts are queried through a login anyway
+			logins[i] = v.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
+			v.adoptEarlyQuery(logins[i], routeTo(h, true), loginWait)
+			if isDue(s, h, logins[i], loginAgain) {
+				v.startQuery(logins[i], routeTo(h, true))
 			}
 		}
 	}
-	for i, h := range s.hosts {
+	for i, h := range s.Hosts {
 		if q := direct[i]; q != nil {
 			q.await(ctx, began, queryWait)
-			h.response = s.responseOf(h, q)
+			h.Response = responseOf(s, h, q)
 		}
 		if q := logins[i]; q != nil {
 			q.await(ctx, began, loginWait)
-			h.noLogin = s.responseOf(h, q).domains == nil
+			h.NoLogin = responseOf(s, h, q).Domains == nil
 		}
 	}
-	s.asked = true
+	s.Asked = true
 }
 
 // hasLoggedIn reports whether the front-end has logged in to a host since its boot. If not, it starts another test.
-func (r *Restarter) hasLoggedIn(s *inventory, h *host) bool {
-	if !h.machine.IsNode {
-		return h.domains != nil
+func (v *hypervisors) hasLoggedIn(s *decide.Inventory, h *decide.Host) bool {
+	if !h.Machine.IsNode {
+		return h.Domains != nil
 	}
-	q := r.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
-	if s.responseOf(h, q).domains != nil {
+	q := v.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
+	if responseOf(s, h, q).Domains != nil {
 		return true
 	}
-	r.startQuery(q, routeTo(h, true))
+	v.startQuery(q, routeTo(h, true))
 	return false
 }

@@ -10,13 +10,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // inventory reads the world as a pass does.
-func (w *world) inventory(r *Restarter) *inventory {
+func (w *world) inventory(r *Restarter) *decide.Inventory {
 	w.t.Helper()
 	state, _ := w.Watch()
-	s, err := r.read(w.t.Context(), &state, r.powerReader().Machines(w.t.Context(), &state, w.OwnView(state)))
+	s, err := r.reader.read(w.t.Context(), &state, r.powerReader().Machines(w.t.Context(), &state, w.OwnView(state)))
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -24,11 +25,11 @@ func (w *world) inventory(r *Restarter) *inventory {
 }
 
 // ask returns a new inventory with the responses of the hosts, and how long the pass has waited for them.
-func (w *world) ask(r *Restarter, needed map[int]bool, testLogins bool) (*inventory, time.Duration) {
+func (w *world) ask(r *Restarter, needed map[int]bool, testLogins bool) (*decide.Inventory, time.Duration) {
 	s := w.inventory(r)
-	r.ask(w.t.Context(), s, needed, testLogins)
+	r.hypervisors.ask(w.t.Context(), s, needed, testLogins)
 	synctest.Wait()
-	return s, time.Since(s.now)
+	return s, time.Since(s.Now)
 }
 
 // calls returns, for each host, how often keeponed has queried its hypervisor and how often the front-end has logged in.
@@ -73,8 +74,8 @@ func TestLoginIsTestedOnlyOnNodesThatCanTakeVMs(t *testing.T) {
 		w.hosts[container].Driver = "lxc"
 		s, _ := w.ask(w.idleRestarter(), nil, true)
 		w.wantCalls("after one pass", "n1 0/0 n2 1/1 n3 1/0 h1 0/1 h2 0/0")
-		if !s.hosts[n2].noLogin || s.hosts[n3].noLogin || s.hosts[h1].noLogin {
-			t.Errorf("no login on n2, n3, h1: %t, %t, %t", s.hosts[n2].noLogin, s.hosts[n3].noLogin, s.hosts[h1].noLogin)
+		if !s.Hosts[n2].NoLogin || s.Hosts[n3].NoLogin || s.Hosts[h1].NoLogin {
+			t.Errorf("no login on n2, n3, h1: %t, %t, %t", s.Hosts[n2].NoLogin, s.Hosts[n3].NoLogin, s.Hosts[h1].NoLogin)
 		}
 	})
 }
@@ -84,16 +85,16 @@ func TestPassWaitsForASlowHostOnlyOnce(t *testing.T) {
 		const lag = queryWait + 2*time.Second
 		r, needed := w.idleRestarter(), map[int]bool{n3: true}
 		w.hosts[n3].libvirtLag = lag
-		if s, took := w.ask(r, needed, false); took != queryWait || s.hosts[n3].domains != nil || s.hosts[n3].failure == "" {
-			t.Errorf("the first pass took %s: %+v", took, s.hosts[n3].response)
+		if s, took := w.ask(r, needed, false); took != queryWait || s.Hosts[n3].Domains != nil || s.Hosts[n3].Failure == "" {
+			t.Errorf("the first pass took %s: %+v", took, s.Hosts[n3].Response)
 		}
 		if _, took := w.ask(r, needed, false); took > 0 {
 			t.Errorf("the second pass took %s", took)
 		}
 		w.wantCalls("while the query runs", "n1 1/0 n2 1/0 n3 1/0")
 		time.Sleep(lag)
-		if s, took := w.ask(r, needed, false); took > time.Second || s.hosts[n3].domains == nil {
-			t.Errorf("the pass after the response took %s: %+v", took, s.hosts[n3].response)
+		if s, took := w.ask(r, needed, false); took > time.Second || s.Hosts[n3].Domains == nil {
+			t.Errorf("the pass after the response took %s: %+v", took, s.Hosts[n3].Response)
 		}
 	})
 }
@@ -101,7 +102,7 @@ func TestPassWaitsForASlowHostOnlyOnce(t *testing.T) {
 // I3: an old response says nothing about what the host runs now.
 func TestOldResponseDoesNotCount(t *testing.T) {
 	s := newSurvey()
-	s.at = core.Time(time.Hour)
+	s.At = core.Time(time.Hour)
 	for name, c := range map[string]struct {
 		age  time.Duration
 		down core.Time
@@ -109,12 +110,12 @@ func TestOldResponseDoesNotCount(t *testing.T) {
 	}{
 		"a new one":                {time.Second, 0, true},
 		"a very old one":           {responseValid + 1, 0, false},
-		"one from after the boot":  {time.Second, s.at.Add(-2 * time.Second), true},
-		"one from before the boot": {3 * time.Second, s.at.Add(-2 * time.Second), false},
+		"one from after the boot":  {time.Second, s.At.Add(-2 * time.Second), true},
+		"one from before the boot": {3 * time.Second, s.At.Add(-2 * time.Second), false},
 	} {
-		s.hosts[1].machine.Down = c.down
-		q := &queries{last: response{askedAt: s.now.Add(-c.age), domains: libvirt.Domains{}}}
-		if got := s.responseOf(s.hosts[1], q); (got.domains != nil) != c.want {
+		s.Hosts[1].Machine.Down = c.down
+		q := &queries{last: decide.Response{AskedAt: s.Now.Add(-c.age), Domains: libvirt.Domains{}}}
+		if got := responseOf(s, s.Hosts[1], q); (got.Domains != nil) != c.want {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -145,7 +146,7 @@ func TestEmptyHostIsToldFromOneThatDoesNotRespond(t *testing.T) {
 		}, timeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			if got := askHypervisor(t.Context(), hypervisor{respond: c.respond}, route{node: "n1"}); got.failure != c.failure || (got.domains != nil) != (c.failure == "") {
+			if got := askHypervisor(t.Context(), hypervisor{respond: c.respond}, route{node: "n1"}); got.Failure != c.failure || (got.Domains != nil) != (c.failure == "") {
 				t.Errorf("%s: %+v", name, got)
 			}
 		})
@@ -153,8 +154,8 @@ func TestEmptyHostIsToldFromOneThatDoesNotRespond(t *testing.T) {
 }
 
 func TestResponseOfAStandaloneHostProvesItsLogin(t *testing.T) {
-	s, r := newSurvey(), Restarter{}
-	if !r.hasLoggedIn(s, s.hosts[1]) || r.hasLoggedIn(s, s.hosts[0]) {
+	s, r := newSurvey(), New(Parts{})
+	if !r.hypervisors.hasLoggedIn(s, s.Hosts[1]) || r.hypervisors.hasLoggedIn(s, s.Hosts[0]) {
 		t.Error("the login does not follow the response")
 	}
 }

@@ -4,24 +4,25 @@ import (
 	"context"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // This file stops the half-arrived copy of a VM whose source was lost during a live migration. The VM can't start while that
 // copy exists, and libvirt needs 30 s to give up on the source.
 
 // stopIncoming makes one attempt for each such copy. It does not wait, because a slow host must not delay other VMs.
-func (r *Restarter) stopIncoming(s *inventory, p plan) {
-	for _, vm := range s.inOrder(p) {
-		if !p[vm].isHalfArrived || r.trackVM(s, vm).stoppedIncoming {
+func (snd *sender) stopIncoming(s *decide.Inventory, p decide.Plan) {
+	for _, vm := range s.InOrder(p) {
+		if !p[vm].IsHalfArrived || snd.vms[vm].StoppedIncoming {
 			continue
 		}
-		r.vms[vm].stoppedIncoming = true
+		snd.vms[vm].StoppedIncoming = true
 		target := s.Details[vm].Last().Host
-		r.querying.Go(r.running, func(ctx context.Context) {
+		snd.querying.Go(snd.running, func(ctx context.Context) {
 			ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 			defer cancel()
-			if err := r.Machines.StopIncoming(ctx, target, vm); err != nil {
-				r.Log.Warn("a VM whose migration was interrupted may wait for 30 s", "service", string(r.Service), "vm", vm, "host", target, "err", err)
+			if err := snd.Machines.StopIncoming(ctx, target, vm); err != nil {
+				snd.Log.Warn("a VM whose migration was interrupted may wait for 30 s", "service", string(snd.Service), "vm", vm, "host", target, "err", err)
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 func TestExplanationsThatFillTheRowStopNoStart(t *testing.T) {
@@ -67,7 +68,7 @@ func TestOnlyFinishedLossesOfRemovedHostsAreForgotten(t *testing.T) {
 
 func TestFirstStartWaitsForFewReports(t *testing.T) {
 	inWorld(t, func(w *world) {
-		for range 5 * reportedAhead {
+		for range 5 * decide.ReportedAhead {
 			w.addVM("RUNNING", n1)
 		}
 		urgent := w.vms[len(w.vms)-1]
@@ -83,7 +84,7 @@ func TestFirstStartWaitsForFewReports(t *testing.T) {
 				reported++
 			}
 		}
-		if reported != commandsAtOnce || urgent.state() != "UNKNOWN" {
+		if reported != decide.CommandsAtOnce || urgent.state() != "UNKNOWN" {
 			w.t.Errorf("the first pass has reported %d VMs, and the urgent one is in %s", reported, urgent.state())
 		}
 		w.start()

@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -21,6 +22,9 @@ import (
 
 // departures has a row for each front-end with such VMs, so that the next holder continues the watch.
 var departures = table.Table[[]departure]{Name: "departed-vms"}
+
+// lateStartWatcher destroys a copy that a host starts after the VM has left it.
+type lateStartWatcher struct{ *run }
 
 // departure is a VM that has left a host that is up, or is about to.
 type departure struct {
@@ -51,26 +55,26 @@ func (d departure) laterPlacements(details oned.Details) []oned.Placement {
 
 // departuresOf returns the stored departures that are still watched. After a rollback or a restore, OpenNebula's history can't
 // tell a late start from the VM's only copy.
-func (r *Restarter) departuresOf(state *core.State) []departure {
-	row, _ := departures.Get(state, string(r.Service))
+func (w *lateStartWatcher) departuresOf(state *core.State) []departure {
+	row, _ := departures.Get(state, string(w.Service))
 	return slices.DeleteFunc(row.Value, func(d departure) bool {
-		return r.Cluster.Now().Sub(d.At) > lateStartWatch || d.At < state.Services[r.Service].TurnedBack.At
+		return w.Cluster.Now().Sub(d.At) > lateStartWatch || d.At < state.Services[w.Service].TurnedBack.At
 	})
 }
 
 // storeDepartures stores the VMs that a plan moves away from a host that is up. It comes before their commands.
-func (r *Restarter) storeDepartures(ctx context.Context, s *inventory, p plan) error {
+func (w *lateStartWatcher) storeDepartures(ctx context.Context, s *decide.Inventory, p decide.Plan) error {
 	var leaving []departure
-	for _, vm := range s.inOrder(p) {
+	for _, vm := range s.InOrder(p) {
 		last := s.Details[vm].Last()
-		if own := s.hostFor(vm, last.HostID); p[vm].command == vmstate.Migrate && !own.isOff() {
-			leaving = append(leaving, departure{VM: vm, HostID: own.ID, Host: own.Name, Node: routeTo(own, false).node, Placed: last.Start, At: s.at})
+		if own := s.HostFor(vm, last.HostID); p[vm].Command == vmstate.Migrate && !own.IsOff() {
+			leaving = append(leaving, departure{VM: vm, HostID: own.ID, Host: own.Name, Node: routeTo(own, false).node, Placed: last.Start, At: s.At})
 		}
 	}
 	if len(leaving) == 0 {
 		return nil
 	}
-	return r.changeDepartures(ctx, nil, func(all []departure) []departure {
+	return w.changeDepartures(ctx, nil, func(all []departure) []departure {
 		for _, d := range leaving {
 			if !slices.ContainsFunc(all, d.isSame) {
 				all = slices.DeleteFunc(all, func(earlier departure) bool { return earlier.VM == d.VM && earlier.HostID == d.HostID })
@@ -82,12 +86,12 @@ func (r *Restarter) storeDepartures(ctx context.Context, s *inventory, p plan) e
 }
 
 // changeDepartures commits a change of the row, with an event unless facts is nil.
-func (r *Restarter) changeDepartures(ctx context.Context, facts *core.EventFacts, change func([]departure) []departure) error {
+func (w *lateStartWatcher) changeDepartures(ctx context.Context, facts *core.EventFacts, change func([]departure) []departure) error {
 	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	key := string(r.Service)
-	_, err := table.Commit(ctx, r.Cluster, func(state *core.State) (core.Command, error) {
-		all := change(r.departuresOf(state))
+	key := string(w.Service)
+	_, err := table.Commit(ctx, w.Cluster, func(state *core.State) (core.Command, error) {
+		all := change(w.departuresOf(state))
 		command, err := departures.Put(state, key, all)
 		stored, hasRow := state.Rows(departures.Name)[key]
 		switch {
@@ -102,7 +106,7 @@ func (r *Restarter) changeDepartures(ctx context.Context, facts *core.EventFacts
 		case len(all) == 0, command.Value == stored.Value:
 			return nil, nil
 		}
-		command.Service = r.Service
+		command.Service = w.Service
 		return command, nil
 	})
 	if err != nil {
@@ -112,32 +116,32 @@ func (r *Restarter) changeDepartures(ctx context.Context, facts *core.EventFacts
 }
 
 // watchLateStarts polls the hosts of the departures until ctx is canceled.
-func (r *Restarter) watchLateStarts(ctx context.Context) {
+func (w *lateStartWatcher) watchLateStarts(ctx context.Context) {
 	for {
-		state, changed := r.Cluster.Watch()
-		if len(state.Rows(departures.Name)[string(r.Service)].Value) == 0 {
+		state, changed := w.Cluster.Watch()
+		if len(state.Rows(departures.Name)[string(w.Service)].Value) == 0 {
 			if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
 				return
 			}
 			continue
 		}
-		if clock.Pause(ctx, r.pollDepartedHosts(ctx, &state)) != nil {
+		if clock.Pause(ctx, w.pollDepartedHosts(ctx, &state)) != nil {
 			return
 		}
 	}
 }
 
 // pollDepartedHosts queries each host once, and returns the pause until the next round.
-func (r *Restarter) pollDepartedHosts(ctx context.Context, state *core.State) time.Duration {
-	all := r.departuresOf(state)
+func (w *lateStartWatcher) pollDepartedHosts(ctx context.Context, state *core.State) time.Duration {
+	all := w.departuresOf(state)
 	if len(all) == 0 {
-		_ = r.changeDepartures(ctx, nil, slices.Clone) // removes the row. The next round tries again
+		_ = w.changeDepartures(ctx, nil, slices.Clone) // removes the row. The next round tries again
 		return lateStartPoll
 	}
 	pause := lateStartRest
 	var routes []route
 	for _, d := range all {
-		if r.Cluster.Now().Sub(d.At) < closeWatch {
+		if w.Cluster.Now().Sub(d.At) < closeWatch {
 			pause = lateStartPoll
 		}
 		if !slices.Contains(routes, d.route()) {
@@ -147,13 +151,13 @@ func (r *Restarter) pollDepartedHosts(ctx context.Context, state *core.State) ti
 	var polls clock.Group
 	for _, by := range routes {
 		polls.Go(ctx, func(ctx context.Context) {
-			running := askHypervisor(ctx, r.Machines, by).domains
+			running := askHypervisor(ctx, w.Machines, by).Domains
 			for _, d := range all {
 				if d.route() != by || !running.Has(d.VM) {
 					continue
 				}
-				if err := r.destroyLateCopy(ctx, d); err != nil && ctx.Err() == nil {
-					r.Log.Warn("can't check a VM on a host that it has left", "service", string(r.Service), "vm", d.VM, "host", d.Host, "err", err)
+				if err := w.destroyLateCopy(ctx, d); err != nil && ctx.Err() == nil {
+					w.Log.Warn("can't check a VM on a host that it has left", "service", string(w.Service), "vm", d.VM, "host", d.Host, "err", err)
 				}
 			}
 		})
@@ -170,37 +174,37 @@ func (d departure) route() route {
 }
 
 // destroyLateCopy destroys the VM's copy on the host that it has left, unless OpenNebula has sent the VM there again.
-func (r *Restarter) destroyLateCopy(ctx context.Context, d departure) error {
+func (w *lateStartWatcher) destroyLateCopy(ctx context.Context, d departure) error {
 	ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 	defer cancel()
-	writers, err := r.listWriters(ctx, d.Host) // before the details, so that they explain each listed copy that is wanted
+	writers, err := w.listWriters(ctx, d.Host) // before the details, so that they explain each listed copy that is wanted
 	if err != nil {
 		return err
 	}
-	details, err := r.Cloud.Details(ctx, d.VM)
+	details, err := w.Cloud.Details(ctx, d.VM)
 	if err != nil {
 		return err
 	}
 	later := d.laterPlacements(details)
 	if slices.ContainsFunc(later, func(p oned.Placement) bool { return p.HostID == d.HostID }) {
-		return r.changeDepartures(ctx, nil, func(all []departure) []departure { return slices.DeleteFunc(all, d.isSame) })
+		return w.changeDepartures(ctx, nil, func(all []departure) []departure { return slices.DeleteFunc(all, d.isSame) })
 	}
 	copies := slices.DeleteFunc(writers.Copies, func(c libvirt.Copy) bool { return c.VM != d.VM })
-	state, _ := r.Cluster.Watch()
-	isWatched := r.mayAct(&state) && slices.ContainsFunc(r.departuresOf(&state), d.isSame)
+	state, _ := w.Cluster.Watch()
+	isWatched := w.mayAct(&state) && slices.ContainsFunc(w.departuresOf(&state), d.isSame)
 	if len(later) == 0 || len(copies) == 0 || !isWatched {
 		return nil
 	}
-	r.Log.Warn("destroying a VM on a host that it has left", "service", string(r.Service), "vm", d.VM, "host", d.Host)
-	if err := r.Machines.Kill(ctx, d.Host, libvirt.Writers{Boot: writers.Boot, Uptime: writers.Uptime, Copies: copies}); err != nil {
+	w.Log.Warn("destroying a VM on a host that it has left", "service", string(w.Service), "vm", d.VM, "host", d.Host)
+	if err := w.Machines.Kill(ctx, d.Host, libvirt.Writers{Boot: writers.Boot, Uptime: writers.Uptime, Copies: copies}); err != nil {
 		return err
 	}
-	if running := askHypervisor(ctx, r.Machines, d.route()).domains; running.Has(d.VM) {
+	if running := askHypervisor(ctx, w.Machines, d.route()).Domains; running.Has(d.VM) {
 		return fmt.Errorf("the second copy still runs. Run `virsh destroy one-%d` there", d.VM)
 	}
 	facts := history.VMsCrashed.Facts()
 	headline := fmt.Sprintf("VM %d started on %s after it had moved to %s, and keepone has destroyed that second copy", d.VM, d.Host, details.Last().Host)
 	facts.Summary = core.Truncate(terminal.Printable(headline), core.MaxText/2)
 	facts.Detail = "check the file systems of the VM, because both copies may have written to them"
-	return r.changeDepartures(ctx, facts, slices.Clone)
+	return w.changeDepartures(ctx, facts, slices.Clone)
 }

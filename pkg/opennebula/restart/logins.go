@@ -7,11 +7,18 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file closes the SSH connections of OpenNebula's drivers to a dead host. A driver waits in ssh for minutes, and
 // its operation would continue if the host came back meanwhile (I3).
+
+// connections closes the front-end's connections to dead hosts.
+type connections struct {
+	*run
+	logins map[int]loginRecord // by host
+}
 
 // loginRecord is what a Restarter knows about the front-end's connections to one dead host.
 type loginRecord struct {
@@ -19,32 +26,27 @@ type loginRecord struct {
 	endedAt time.Time // when the connections were last closed
 	// until is how long new connections are closed. A driver that counted as stopped may only have been slow.
 	until time.Time
-	quiet quietPeriod
-}
-
-// quietPeriod is a time in which each check has found no process of the front-end for a host.
-type quietPeriod struct {
-	since, until time.Time // of the first and the last check; zero if the last one found a process
+	quiet decide.QuietPeriod
 }
 
 // quietPeriodOf returns the quiet period, unless the host has been up since.
-func (l loginRecord) quietPeriodOf(h *host) quietPeriod {
-	if !h.isOff() || l.down != h.machine.Down {
-		return quietPeriod{}
+func (l loginRecord) quietPeriodOf(h *decide.Host) decide.QuietPeriod {
+	if !h.IsOff() || l.down != h.Machine.Down {
+		return decide.QuietPeriod{}
 	}
 	return l.quiet
 }
 
 // isWatchingLogins reports whether the connections to a host still have to be closed.
-func (r *Restarter) isWatchingLogins(s *inventory, h *host) bool {
-	return h.machine.Physical().State != hoststate.Up && s.now.Before(r.logins[h.ID].until)
+func (c *connections) isWatchingLogins(s *decide.Inventory, h *decide.Host) bool {
+	return h.Machine.Physical().State != hoststate.Up && s.Now.Before(c.logins[h.ID].until)
 }
 
 // hasHangingDriver reports whether a driver may be waiting for the host.
-func (s *inventory) hasHangingDriver(h *host, p plan) bool {
+func hasHangingDriver(s *decide.Inventory, h *decide.Host, p decide.Plan) bool {
 	for vm, decided := range p {
 		d := s.Details[vm]
-		if decided.hangs && (d.Last().HostID == h.ID || vmstate.Previous(d).HostID == h.ID) {
+		if decided.Hangs && (d.Last().HostID == h.ID || vmstate.Previous(d).HostID == h.ID) {
 			return true
 		}
 	}
@@ -52,33 +54,33 @@ func (s *inventory) hasHangingDriver(h *host, p plan) bool {
 }
 
 // endLogins closes the front-end's connections to a host that is off, if a driver may be waiting there.
-func (r *Restarter) endLogins(ctx context.Context, s *inventory, h *host, p plan) error {
-	record := r.logins[h.ID]
-	if h.isOff() && s.hasHangingDriver(h, p) {
-		record.until = s.now.Add(driverTime)
-		r.logins[h.ID] = record
+func (c *connections) endLogins(ctx context.Context, s *decide.Inventory, h *decide.Host, p decide.Plan) error {
+	record := c.logins[h.ID]
+	if h.IsOff() && hasHangingDriver(s, h, p) {
+		record.until = s.Now.Add(decide.DriverTime)
+		c.logins[h.ID] = record
 	}
-	if !r.isWatchingLogins(s, h) || clock.Since(ctx, record.endedAt) < repeatAfter {
+	if !c.isWatchingLogins(s, h) || clock.Since(ctx, record.endedAt) < decide.RepeatAfter {
 		return nil
 	}
 	record.endedAt = clock.Now(ctx)
 	record.quiet = record.quietPeriodOf(h)
-	record.down = h.machine.Down
-	isQuiet, err := r.closeConnections(ctx, h.Name)
+	record.down = h.Machine.Down
+	isQuiet, err := c.closeConnections(ctx, h.Name)
 	switch {
 	case !isQuiet:
-		record.quiet = quietPeriod{}
-	case record.quiet.since.IsZero():
-		record.quiet = quietPeriod{since: clock.Now(ctx), until: clock.Now(ctx)}
+		record.quiet = decide.QuietPeriod{}
+	case record.quiet.Since.IsZero():
+		record.quiet = decide.QuietPeriod{Since: clock.Now(ctx), Until: clock.Now(ctx)}
 	default:
-		record.quiet.until = record.endedAt
+		record.quiet.Until = record.endedAt
 	}
-	r.logins[h.ID] = record
+	c.logins[h.ID] = record
 	return err
 }
 
 // closeConnections also reports whether the front-end is known to have had no process for the host.
-func (r *Restarter) closeConnections(ctx context.Context, host string) (isQuiet bool, err error) {
-	found, err := r.Machines.EndLogins(ctx, host)
+func (c *connections) closeConnections(ctx context.Context, host string) (isQuiet bool, err error) {
+	found, err := c.Machines.EndLogins(ctx, host)
 	return err == nil && found == 0, err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 func TestConnectionsAreClosedOnlyToADeadHostOfAHangingOperation(t *testing.T) {
@@ -24,12 +25,12 @@ func TestConnectionsAreClosedOnlyToADeadHostOfAHangingOperation(t *testing.T) {
 	} {
 		inWorld(t, func(w *world) {
 			s := newSurvey()
-			s.now = time.Now()
-			s.hosts[n1].machine.State = c.state
-			p := plan{s.add("BOOT", c.hosts...): {hangs: c.hangs}}
+			s.Now = time.Now()
+			s.Hosts[n1].Machine.State = c.state
+			p := decide.Plan{add(s, "BOOT", c.hosts...): {Hangs: c.hangs}}
 			r := w.idleRestarter()
 			for range 2 { // the second call is too soon
-				if err := r.endLogins(w.t.Context(), s, s.hosts[n1], p); err != nil {
+				if err := r.connections.endLogins(w.t.Context(), s, s.Hosts[n1], p); err != nil {
 					t.Error(err)
 				}
 			}
@@ -42,26 +43,26 @@ func TestConnectionsAreClosedOnlyToADeadHostOfAHangingOperation(t *testing.T) {
 
 func TestQuietPeriodBeginsAgainAfterAnyDoubt(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*world, *Restarter, *host)
+		change func(*world, *Restarter, *decide.Host)
 		quiet  time.Duration // negative: there is no quiet period
 		err    error
 	}{
-		"no process is found": {func(*world, *Restarter, *host) {}, repeatAfter, nil},
-		"a process is found":  {func(w *world, _ *Restarter, _ *host) { w.hosts[n1].processes = 1 }, -1, nil},
-		"the check fails":     {func(w *world, _ *Restarter, _ *host) { w.broken["EndLogins"] = true }, -1, errBroken},
-		"the host may boot":   {func(_ *world, _ *Restarter, h *host) { h.machine.State = hoststate.Unknown }, 0, nil},
-		"it has a new proof":  {func(_ *world, _ *Restarter, h *host) { h.machine.Down = core.Time(time.Hour) }, 0, nil},
+		"no process is found": {func(*world, *Restarter, *decide.Host) {}, decide.RepeatAfter, nil},
+		"a process is found":  {func(w *world, _ *Restarter, _ *decide.Host) { w.hosts[n1].processes = 1 }, -1, nil},
+		"the check fails":     {func(w *world, _ *Restarter, _ *decide.Host) { w.broken["EndLogins"] = true }, -1, errBroken},
+		"the host may boot":   {func(_ *world, _ *Restarter, h *decide.Host) { h.Machine.State = hoststate.Unknown }, 0, nil},
+		"it has a new proof":  {func(_ *world, _ *Restarter, h *decide.Host) { h.Machine.Down = core.Time(time.Hour) }, 0, nil},
 	} {
 		inWorld(t, func(w *world) {
 			s, r := newSurvey(), w.idleRestarter()
-			s.now = time.Now()
-			p := plan{s.add("BOOT", n1): {hangs: true}}
-			first := r.endLogins(w.t.Context(), s, s.hosts[n1], p)
-			time.Sleep(repeatAfter)
-			c.change(w, r, s.hosts[n1])
-			err := errors.Join(first, r.endLogins(w.t.Context(), s, s.hosts[n1], p))
-			got := r.logins[n1].quiet
-			if !errors.Is(err, c.err) || got.since.IsZero() != (c.quiet < 0) || got.until.Sub(got.since) != max(c.quiet, 0) {
+			s.Now = time.Now()
+			p := decide.Plan{add(s, "BOOT", n1): {Hangs: true}}
+			first := r.connections.endLogins(w.t.Context(), s, s.Hosts[n1], p)
+			time.Sleep(decide.RepeatAfter)
+			c.change(w, r, s.Hosts[n1])
+			err := errors.Join(first, r.connections.endLogins(w.t.Context(), s, s.Hosts[n1], p))
+			got := r.connections.logins[n1].quiet
+			if !errors.Is(err, c.err) || got.Since.IsZero() != (c.quiet < 0) || got.Until.Sub(got.Since) != max(c.quiet, 0) {
 				t.Errorf("%s: %+v, %v", name, got, err)
 			}
 		})

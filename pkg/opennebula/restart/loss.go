@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // This file finds the lost machines, and stores their rows.
@@ -24,8 +25,8 @@ type loss struct {
 	// remaining is stored as Loss.Remaining. It is kept apart because a new incident replaces Loss.
 	remaining opennebula.Remaining
 	machine   hoststate.Machine
-	host      *host // nil if the machine is not a host of OpenNebula
-	isRemoved bool  // keepone does not watch the machine any more
+	host      *decide.Host // nil if the machine is not a host of OpenNebula
+	isRemoved bool         // keepone does not watch the machine any more
 	// isOutdated means that the loss is older than the state of the front-end's volume. That state does not show what has
 	// become of its VMs, so only its host is handled.
 	isOutdated bool
@@ -44,7 +45,7 @@ func (l *loss) trackedVMs() []int {
 }
 
 // losses returns the machines that are lost, that are not back in OpenNebula yet, or whose VMs are still down.
-func (r *Restarter) losses(s *core.State, machines []hoststate.Machine) (all []*loss, next pace) {
+func (r *recorder) losses(s *core.State, machines []hoststate.Machine) (all []*loss, next pace) {
 	setup, _ := opennebula.Restarts(s, r.Service)
 	since := max(setup.Since, s.Services[r.Service].TurnedBack.At)
 	after := s.GuestsAfter(r.Service)
@@ -80,7 +81,7 @@ func (r *Restarter) losses(s *core.State, machines []hoststate.Machine) (all []*
 
 // removedMachines returns the machines that have a row, and that keepone does not watch any more. Their VMs may still be
 // down.
-func (r *Restarter) removedMachines(s *core.State, watched []hoststate.Machine) []hoststate.Machine {
+func (r *recorder) removedMachines(s *core.State, watched []hoststate.Machine) []hoststate.Machine {
 	var removed []hoststate.Machine
 	for _, key := range slices.Sorted(maps.Keys(s.Rows(opennebula.Losses.Name))) {
 		name, isOwn := strings.CutPrefix(key, opennebula.LossKey(r.Service, ""))
@@ -94,7 +95,7 @@ func (r *Restarter) removedMachines(s *core.State, watched []hoststate.Machine) 
 
 // forgetRemovedMachines removes the finished losses of machines that have left the cluster document, because they would fill
 // the table.
-func (r *Restarter) forgetRemovedMachines(ctx context.Context, s *core.State, watched []hoststate.Machine) error {
+func (r *recorder) forgetRemovedMachines(ctx context.Context, s *core.State, watched []hoststate.Machine) error {
 	for _, m := range r.removedMachines(s, watched) {
 		key := opennebula.LossKey(r.Service, m.Name)
 		row, _ := opennebula.Losses.Get(s, key)
@@ -255,7 +256,7 @@ func (l *loss) nextReport(now core.Time) (opennebula.LastReport, bool) {
 const storeTimeout = 5 * time.Second
 
 // store commits the row if it has changed. The commit is refused if another holder has changed the row since state.
-func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error {
+func (r *recorder) store(ctx context.Context, state *core.State, l *loss) error {
 	name := l.machine.Name
 	key := opennebula.LossKey(r.Service, name)
 	report, isDue := l.nextReport(r.Cluster.Now())

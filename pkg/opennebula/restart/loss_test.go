@@ -59,8 +59,8 @@ func TestWhenAMachineCountsAsLost(t *testing.T) {
 		"a boot before that heartbeat":    {row: silentSince(25), machine: machine(node, hoststate.Up, 20), lost: true},
 		"a silence that is over":          {row: opennebula.Loss{Times: opennebula.LossTimes{Heard: 25}}, machine: machine(node, hoststate.Up, 20), lost: true, down: 20},
 	} {
-		r := Restarter{Service: "one"}
-		losses, next := r.losses(stateWithLoss(c.row), []hoststate.Machine{c.machine})
+		r := New(Parts{Service: "one"})
+		losses, next := r.rows.losses(stateWithLoss(c.row), []hoststate.Machine{c.machine})
 		if (len(losses) == 1) != c.lost || next != c.next {
 			t.Errorf("%s: %d losses, pace %d", name, len(losses), next)
 		} else if c.lost && (losses[0].Down != c.down || !losses[0].Open || losses[0].isOutdated || losses[0].isRemoved) {
@@ -70,15 +70,15 @@ func TestWhenAMachineCountsAsLost(t *testing.T) {
 }
 
 func TestRowOfAnotherFrontEndIsNotAdopted(t *testing.T) {
-	r := Restarter{Service: "two"}
-	if removed := r.removedMachines(stateWithLoss(opennebula.Loss{Open: true}), nil); len(removed) > 0 {
+	r := New(Parts{Service: "two"})
+	if removed := r.rows.removedMachines(stateWithLoss(opennebula.Loss{Open: true}), nil); len(removed) > 0 {
 		t.Errorf("%+v", removed)
 	}
 }
 
 func TestRemovedMachineNeedsNoFurtherPass(t *testing.T) {
-	r := Restarter{Service: "one"}
-	if losses, next := r.losses(stateWithLoss(opennebula.Loss{Down: 20}), nil); len(losses) > 0 || next != paceNone {
+	r := New(Parts{Service: "one"})
+	if losses, next := r.rows.losses(stateWithLoss(opennebula.Loss{Down: 20}), nil); len(losses) > 0 || next != paceNone {
 		t.Errorf("%d losses, pace %d", len(losses), next)
 	}
 }
@@ -91,8 +91,8 @@ func TestOnlyAnOpenLossFromBeforeTheSetupIsOutdated(t *testing.T) {
 		"open":   {opennebula.Loss{Down: 5, Open: true, Pending: []int{7}}, true},
 		"closed": {opennebula.Loss{Down: 5, Remaining: opennebula.Remaining{Down: 5, VMs: []int{7}}}, false},
 	} {
-		r := Restarter{Service: "one"}
-		losses, _ := r.losses(stateWithLoss(c.row), []hoststate.Machine{{Name: "n1", State: hoststate.Up, Down: 5}})
+		r := New(Parts{Service: "one"})
+		losses, _ := r.rows.losses(stateWithLoss(c.row), []hoststate.Machine{{Name: "n1", State: hoststate.Up, Down: 5}})
 		if len(losses) != 1 || losses[0].isOutdated != c.want || len(losses[0].trackedVMs()) > 0 {
 			t.Errorf("%s: %+v", name, losses)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -32,10 +33,10 @@ func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 	if err != nil {
 		return opennebula.Migration{}, err
 	}
-	s := &inventory{Inventory: pools}
-	source := &host{Offer: oned.Offer{Host: oned.Host{ID: math.MinInt}}} // no VM is on it
-	for _, offer := range s.Hosts {
-		h := &host{Offer: offer}
+	s := &decide.Inventory{Inventory: pools}
+	source := &decide.Host{Offer: oned.Offer{Host: oned.Host{ID: math.MinInt}}} // no VM is on it
+	for _, offer := range pools.Hosts {
+		h := &decide.Host{Offer: offer}
 		machine, _ := spec.MachineOf(offer.Name)
 		if machine == node {
 			source = h
@@ -44,7 +45,7 @@ func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 			h.State = oned.HostMonitored
 			h.Free = oned.Size{Memory: math.MaxInt64, CPU: math.MaxInt64}
 		}
-		s.hosts = append(s.hosts, h)
+		s.Hosts = append(s.Hosts, h)
 	}
 
 	var migration opennebula.Migration
@@ -60,7 +61,7 @@ func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 		needsHost := state.IsMeantToRun() || state.Failed
 		if isHere && !isInTransit && needsHost {
 			leaving = append(leaving, vm.ID)
-			names[vm.ID] = core.Truncate(vm.Name, maxReason/2)
+			names[vm.ID] = core.Truncate(vm.Name, decide.MaxReason/2)
 		}
 	}
 	if len(leaving) == 0 {
@@ -69,11 +70,11 @@ func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 	if err := s.ReadDetails(ctx, reader, leaving); err != nil {
 		return opennebula.Migration{}, err
 	}
-	if s.rules, err = reader.GroupRules(ctx); err != nil {
+	if s.Rules, err = reader.GroupRules(ctx); err != nil {
 		return opennebula.Migration{}, err
 	}
 
-	reasons := s.placeMigrations(leaving, source, obstacle)
+	reasons := placeMigrations(s, leaving, source, obstacle)
 	for _, id := range leaving {
 		details := s.Details[id]
 		vm := opennebula.MigratingVM{Service: service, ID: id, Name: names[id]}
@@ -93,31 +94,29 @@ func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 }
 
 // placeMigrations returns the reason for each of the VMs that can't leave its host.
-func (s *inventory) placeMigrations(vms []int, source *host, obstacle obstacleFunc) map[int]string {
+func placeMigrations(s *decide.Inventory, vms []int, source *decide.Host, obstacle obstacleFunc) map[int]string {
 	reasons := map[int]string{}
-	moves := plan{}
-	records := map[int]*vmRecord{}
+	moves := decide.Plan{}
 	for _, id := range vms {
 		details := s.Details[id]
 		reasons[id] = obstacle(id, details, source.Offer)
 		if reasons[id] != "" {
 			continue
 		}
-		details.Needs.Requirements = slices.DeleteFunc(slices.Clone(details.Needs.Requirements), s.isUndecidable)
+		details.Needs.Requirements = slices.DeleteFunc(slices.Clone(details.Needs.Requirements), func(r string) bool { return isUndecidable(s, r) })
 		s.Details[id] = details
-		moves[id] = decision{moves: true}
-		records[id] = &vmRecord{}
+		moves[id] = decide.Decision{Moves: true}
 	}
-	s.place(moves, records, len(moves))
+	s.Place(moves, nil, len(moves))
 	for id, placed := range moves {
-		reasons[id] = placed.reason
+		reasons[id] = placed.Reason
 	}
 	return reasons
 }
 
 // isUndecidable reports whether keepone can't evaluate a requirement for some host. OpenNebula's scheduler may be able to.
-func (s *inventory) isUndecidable(requirement string) bool {
-	return slices.ContainsFunc(s.hosts, func(h *host) bool {
+func isUndecidable(s *decide.Inventory, requirement string) bool {
+	return slices.ContainsFunc(s.Hosts, func(h *decide.Host) bool {
 		_, err := h.Meets(requirement)
 		return err != nil
 	})

@@ -7,6 +7,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // LiveTarget is where a VM can migrate live, or why it can't.
@@ -23,31 +24,30 @@ func LiveTargets(ctx context.Context, reader Reader, spec *core.Spec, source int
 	if err != nil {
 		return nil, err
 	}
-	s := &inventory{Inventory: pools}
+	s := &decide.Inventory{Inventory: pools}
 	var from oned.Offer
 	isHostReturning := false
-	for _, offer := range s.Hosts {
+	for _, offer := range pools.Hosts {
 		if offer.ID == source {
 			from = offer
 		} else if !sharesVDCs(vdcs, source, offer.ID) {
 			continue
 		}
 		isHostReturning = isHostReturning || isReturning(spec, offer)
-		s.hosts = append(s.hosts, &host{Offer: offer})
+		s.Hosts = append(s.Hosts, &decide.Host{Offer: offer})
 	}
 	if err := s.ReadDetails(ctx, reader, vms); err != nil {
 		return nil, err
 	}
-	if s.rules, err = reader.GroupRules(ctx); err != nil {
+	if s.Rules, err = reader.GroupRules(ctx); err != nil {
 		return nil, err
 	}
 
 	targets := map[int]LiveTarget{}
-	moves := plan{}
-	records := map[int]*vmRecord{}
+	moves := decide.Plan{}
 	for _, id := range vms {
 		details, isKnown := s.Details[id]
-		if !isKnown || details.Last().HostID != source || s.host(source) == nil {
+		if !isKnown || details.Last().HostID != source || s.Host(source) == nil {
 			continue // it has left meanwhile
 		}
 		details.Lock = oned.Unlocked // the caller asks OpenNebula
@@ -55,15 +55,14 @@ func LiveTargets(ctx context.Context, reader Reader, spec *core.Spec, source int
 			targets[id] = LiveTarget{Reason: obstacle}
 			continue
 		}
-		moves[id] = decision{moves: true}
-		records[id] = &vmRecord{}
+		moves[id] = decide.Decision{Moves: true}
 	}
-	s.place(moves, records, len(moves))
+	s.Place(moves, nil, len(moves))
 	for id, placed := range moves {
-		if placed.target != nil {
-			targets[id] = LiveTarget{Host: placed.target.ID}
+		if placed.Target != nil {
+			targets[id] = LiveTarget{Host: placed.Target.ID}
 		} else {
-			targets[id] = LiveTarget{Reason: placed.reason, MayAppear: isHostReturning}
+			targets[id] = LiveTarget{Reason: placed.Reason, MayAppear: isHostReturning}
 		}
 	}
 	return targets, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // onePass makes a pass that must succeed.
@@ -193,7 +194,7 @@ func TestBusyPassesKeepTheirPause(t *testing.T) {
 
 func TestLastingFailureIsLoggedOnce(t *testing.T) {
 	var log strings.Builder
-	r := Restarter{Log: slog.New(slog.NewTextHandler(&log, nil))}
+	r := New(Parts{Log: slog.New(slog.NewTextHandler(&log, nil))})
 	stopped, cancel := context.WithCancel(t.Context())
 	cancel()
 	for i, step := range []struct {
@@ -260,7 +261,7 @@ func TestCommandIsRepeatedOnlyAfterAPause(t *testing.T) {
 		w.onePass(r)
 		w.onePass(r)
 		w.wantSent("disable n1; block client of vm0; migrate vm0")
-		time.Sleep(repeatAfter)
+		time.Sleep(decide.RepeatAfter)
 		w.onePass(r)
 		w.wantSent("migrate vm0")
 	})

@@ -236,7 +236,7 @@ func (p *Preparer) startQuery(ctx context.Context, by route, maxAge time.Duratio
 		if !isClosed(last.done) {
 			return
 		}
-		if last.response.domains != nil && clock.Since(ctx, last.response.askedAt) < maxAge {
+		if last.response.Domains != nil && clock.Since(ctx, last.response.AskedAt) < maxAge {
 			return
 		}
 	}
@@ -256,7 +256,7 @@ func (p *Preparer) takeQuery(by route) *query {
 	defer p.mu.Unlock()
 	early := p.queries[by]
 	delete(p.queries, by)
-	if early == nil || (isClosed(early.done) && early.response.domains == nil) {
+	if early == nil || (isClosed(early.done) && early.response.Domains == nil) {
 		return nil
 	}
 	return early

@@ -2,43 +2,32 @@
 // the front-end, and works in passes. Each pass reads keepone's State and OpenNebula again, so the next holder
 // continues where this one has ended.
 //
-//	restart.go      the loop, and what it works with
-//	pass.go         one pass: read, decide, store, send
-//	loss.go         finds the lost machines, and stores their rows
-//	prepare.go      queries the hosts and cuts off the lost clients while the front-end starts
-//	inventory.go    what a pass knows about OpenNebula
-//	selection.go    selects the VMs that a pass reads
-//	hypervisors.go  asks the hosts which VMs they run
-//	policy.go       decides about one VM, from the table in package vmstate; does no I/O
-//	retry.go        decides about a VM whose start has failed; does no I/O
-//	old_writers.go  checks that nothing on a host that is up still writes for a VM, or is about to start it
-//	late_start.go   destroys a copy that such a host starts after the VM has left it
-//	order.go        makes VMs wait for those with a higher priority
-//	place.go        chooses the hosts; does no I/O
-//	update.go       enters the decisions into the row of a loss
-//	report.go       tells OpenNebula that VMs are down
-//	commands.go     sends the commands
-//	record.go       what is remembered about a VM between passes
-//	files.go        puts UEFI variables and kernels on the new host
-//	incoming.go     stops a copy that a lost source has left half migrated
-//	cutoff.go       cuts off the lost clients of Ceph
-//	logins.go       closes the connections of drivers to a dead host
-//	cordon.go       keeps OpenNebula from sending VMs to a silent host
-//	hosts.go        disables a lost host, and returns it to use
-//	host_logins.go  keeps it disabled until its logins work
-//	agent_mark.go   marks a host that is offline only for the restart of its monitoring agent
-//	silent.go       has a host powered off that hangs
-//	storagefence.go has a host cut off from Ceph whose fence devices do not respond
-//	gain.go         predicts whether either would let more VMs run
-//	stopped.go      starts the VMs that keepone has shut down because of an outage
-//	crash_watch.go  polls the machines for VMs that have crashed
-//	crashed.go      restarts those VMs
-//	limit.go        limits the restarts of one VM
-//	forecast.go     the same decisions for `keepone what-if`
-//	unmanaged.go    and for `keepone assess`
+// A pass builds one list of the VMs that should run, and package decide turns that list into commands. This package reads,
+// stores and sends.
 //
-// To find out why a VM was not restarted, read mayAct in pass.go, package hoststate, vmCase.decide in policy.go,
-// vmstate/obstacle.go and place.go, in that order. If its host was never proven off, read silent.go and storagefence.go.
+//	restart.go      the loop
+//	parts.go        what it works with
+//	pass.go         one pass: read, decide, store, send
+//	wanted.go       the list of the VMs that should run
+//	forecast.go     the same decisions for `keepone what-if` and `keepone vm list`
+//	unmanaged.go    and for `keepone assess`
+//	migration*.go   the same placement for a drain
+//	prepare.go      queries the hosts and cuts off the lost clients while the front-end starts
+//
+// The workers of a Restarter are in these files:
+//
+//	cloudReader       inventory.go, selection.go
+//	hypervisors       hypervisors.go
+//	crashWatcher      crash_watch.go
+//	hostKeeper        hosts.go, cordon.go, host_logins.go, agent_mark.go
+//	fenceRequester    silent.go, storagefence.go, gain.go
+//	connections       logins.go
+//	recorder          loss.go, update.go, stopped.go, crashed.go, order.go, limit.go
+//	sender            commands.go, report.go, cutoff.go, files.go, incoming.go, old_writers.go
+//	lateStartWatcher  late_start.go
+//
+// To find out why a VM was not restarted, read mayAct in parts.go, package hoststate, and decide/states.go, in that order. If
+// its host was never proven off, read silent.go and storagefence.go.
 //
 // A VM starts on another host only if no host reports it, and its own host is proven off as a whole, is cut off from all the
 // VM's disks, or confirms that nothing there writes for the VM (I3). vmstate.UncutWrites decides for which VMs Ceph's blocklist
@@ -48,157 +37,46 @@ package restart
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
-	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
-	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
-	"github.com/keepone-ha/keepone/pkg/opennebula/logins"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
-// Reader reads OpenNebula. *oned.Client is one.
-type Reader interface {
-	cloud.Source
-	GroupRules(context.Context) (map[int]oned.Rules, error)
-}
-
-// HostChanger changes OpenNebula's hosts. *oned.Client is one.
-type HostChanger interface {
-	SetHost(ctx context.Context, host int, status oned.HostStatus) error
-	MarkLost(ctx context.Context, host int, lost bool) error
-	MarkDrained(ctx context.Context, host int, drained bool) error
-	MarkAgentRestart(ctx context.Context, host int, restarts bool) error
-	Plan(ctx context.Context, cluster int) (oned.Plan, error)
-	DeletePlan(ctx context.Context, cluster int) error
-}
-
-// VMChanger changes OpenNebula's virtual machines. *oned.Client is one.
-type VMChanger interface {
-	cloud.API
-	ReportLost(ctx context.Context, host int, others []int) error
-	ResetReady(ctx context.Context, vm int) error
-	// ReportDown sets some VMs of a host to UNKNOWN. vms contains the name of each in libvirt.
-	ReportDown(ctx context.Context, host int, vms map[int]string) error
-}
-
-// Cloud is the OpenNebula of one front-end.
-type Cloud interface {
-	Reader
-	HostChanger
-	VMChanger
-	// VMSet returns the short form of some VMs, without those that are done.
-	VMSet(ctx context.Context, ids []int) ([]oned.VM, error)
-}
-
-// Cluster is keepone's cluster.
-type Cluster interface {
-	table.Cluster
-	Now() core.Time
-	// LeaderView returns what a settled leader with a quorum sees.
-	LeaderView(context.Context) (core.View, error)
-	// OwnView returns what this node sees. It does not wait.
-	OwnView(core.State) core.View
-}
-
-// Machines reaches nodes and hosts. host is OpenNebula's name of one.
-type Machines interface {
-	// Domains queries a hypervisor for its VMs. node is empty for a host that does not run keeponed.
-	Domains(ctx context.Context, node core.NodeName, host string) (libvirt.Domains, error)
-	// Writers lists the deployments in progress on a host, and after that its VMs.
-	Writers(ctx context.Context, host string) (libvirt.Writers, error)
-	// Kill kills what a recent listing of the host contains.
-	Kill(ctx context.Context, host string, listed libvirt.Writers) error
-	// IsOff reads a BMC.
-	IsOff(context.Context, core.NodeName) (bool, error)
-	// Fence returns nil when the host is proven off, and otherwise why it is not.
-	Fence(ctx context.Context, host string) error
-	// EndLogins closes the SSH connections of OpenNebula's drivers to a host. It returns how many processes of the
-	// front-end were working with the host, or a negative number if that is unknown.
-	EndLogins(ctx context.Context, host string) (int, error)
-	// Crashes returns what libvirt has logged on a machine. node is empty for a host that does not run keeponed.
-	Crashes(ctx context.Context, node core.NodeName, host string) ([]libvirt.Crash, error)
-	// StopIncoming destroys a VM on a host only if it is paused there because of a migration.
-	StopIncoming(ctx context.Context, host string, vm int) error
-	// CheckLogins returns the logins to and from a host that fail, although they work among its peers.
-	CheckLogins(ctx context.Context, host string, peers []string) []logins.Fault
-	// PrepareFence begins the checks for a call of Fence that follows within LoginAhead. It does not wait.
-	PrepareFence(ctx context.Context, machine core.NodeName)
-}
-
-// Locks finds and cuts off the clients of Ceph that have the locks of disks.
-type Locks interface {
-	// Owners returns the addresses of the clients, by image. With an error it returns those that it has found.
-	Owners(ctx context.Context, images []string) (map[string][]string, error)
-	Blocklist(ctx context.Context, addresses []string) error
-	// CutOffMachine blocklists the clients at the addresses that have the lock of a VM's disk in one of the pools. It
-	// returns them by image. It reads no lock after ctx is done.
-	CutOffMachine(ctx context.Context, pools []string, at []netip.Addr) (map[string][]string, error)
-}
-
-// Restarter restarts the virtual machines of one run of a front-end.
+// Restarter restarts the virtual machines of one run of a front-end. Each of its workers has one job, and keeps its own memory
+// between passes. The next Restarter begins without that memory, which only repeats work.
 type Restarter struct {
-	Node     core.NodeName
-	Service  core.ServiceName
-	Cluster  Cluster
-	Cloud    Cloud
-	Machines Machines
-	Locks    Locks
-	Log      *slog.Logger
-	// StorageFencer is nil if storage fences are unavailable.
-	StorageFencer StorageFencer
-	// Preparer may be nil.
-	Preparer *Preparer
-	// Files may be nil. A VM with files on its host then waits for that host.
-	Files FileCopies
+	*run
+	reader      *cloudReader
+	hypervisors *hypervisors
+	crashes     *crashWatcher
+	hosts       *hostKeeper
+	fencer      *fenceRequester
+	connections *connections
+	rows        *recorder
+	sender      *sender
+	lateStarts  *lateStartWatcher
 
-	grant core.Grant
-	// started is the wall-clock time at which this run was requested. It is computed once, because cluster time stands still
-	// without a leader, so a later result would be too late.
-	started    time.Time
-	crashWatch crashWatch
-	memory
+	failure  string        // of the last pass
+	busyRest time.Duration // the pause that the last pass needs if it has returned paceBusy
 }
 
-// memory is what a Restarter keeps between passes. The next Restarter begins without it, which only repeats work.
-type memory struct {
-	swept       bool // a pass has searched for hosts that an earlier state of the volume lists as lost
-	vms         map[int]*vmRecord
-	queries     map[queryKey]*queries
-	logins      map[int]loginRecord // by host
-	agents      map[int]*agentStart // by host
-	busyHosts   map[int]busyHost
-	cordons     cordons
-	loginChecks map[int]*loginCheck // by host
-	fences      map[core.NodeName]*fenceTry
-	storage     map[core.NodeName]*storageAttempt
-	power       *hoststate.Reader
-	fencing     clock.Group
-	querying    clock.Group
-	running     context.Context // of Run, because queries and requests for a fence outlast their pass
-	failure     string          // of the last pass
-	selection   selection
-	copies      knownCopies
-	view        core.View // of the leader, at the start of the pass
-	viewAt      core.Time
-	busyRest    time.Duration // the pause that the last pass needs if it has returned paceBusy
-}
-
-// newMemory returns the memory of a Restarter that has made no pass.
-func newMemory() memory {
-	return memory{
-		vms: map[int]*vmRecord{}, queries: map[queryKey]*queries{}, logins: map[int]loginRecord{},
-		agents: map[int]*agentStart{}, fences: map[core.NodeName]*fenceTry{}, storage: map[core.NodeName]*storageAttempt{},
-		busyHosts: map[int]busyHost{}, cordons: cordons{done: map[core.NodeName]bool{}}, loginChecks: map[int]*loginCheck{},
-	}
+// New returns a Restarter that has made no pass.
+func New(parts Parts) *Restarter {
+	shared := &run{Parts: parts, vms: decide.Records{}}
+	r := &Restarter{run: shared, crashes: &crashWatcher{run: shared}, lateStarts: &lateStartWatcher{run: shared}}
+	r.connections = &connections{run: shared, logins: map[int]loginRecord{}}
+	r.hypervisors = &hypervisors{run: shared, queries: map[queryKey]*queries{}}
+	r.reader = &cloudReader{run: shared, connections: r.connections}
+	r.hosts = newHostKeeper(shared, r.hypervisors)
+	r.fencer = newFenceRequester(shared, r.reader)
+	r.rows = &recorder{run: shared, hosts: r.hosts, fencer: r.fencer, connections: r.connections}
+	r.sender = &sender{run: shared, fencer: r.fencer, connections: r.connections, busyHosts: map[int]busyHost{}}
+	return r
 }
 
 const (
@@ -231,16 +109,15 @@ func (r *Restarter) Run(ctx context.Context) {
 		r.grant = *g
 	}
 	r.started = clock.Now(ctx).Add(-r.Cluster.Now().Sub(StartOrdered(state, r.Service)))
-	r.memory = newMemory()
 	defer r.querying.Wait()
-	defer r.fencing.Wait()
+	defer r.fencer.fencing.Wait()
 	ctx, cancel := clock.WithCancel(ctx)
 	defer cancel()
 	r.running = ctx
 	defer r.powerReader().Start(ctx)()
 	watching, stopWatching := clock.WithCancel(ctx)
-	defer clock.Go(watching, r.watchCrashes)()
-	defer clock.Go(watching, r.watchLateStarts)()
+	defer clock.Go(watching, r.crashes.watchCrashes)()
+	defer clock.Go(watching, r.lateStarts.watchLateStarts)()
 	defer stopWatching()
 	var seen string
 	var news, next time.Time // of the last change; of the next pass, zero: none
@@ -253,7 +130,7 @@ func (r *Restarter) Run(ctx context.Context) {
 		if facts := r.localFacts(&state) + r.power.Facts(&state); facts != seen {
 			seen = facts
 			news, next = now, now
-			r.selection.needsAll = false
+			r.reader.selection.needsAll = false
 		}
 		if !next.IsZero() && !now.Before(next) {
 			next = r.timedPass(ctx, news)
@@ -267,25 +144,6 @@ func (r *Restarter) Run(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// powerReader returns the reader that classifies the machines. It keeps its BMC readings between passes.
-func (r *Restarter) powerReader() *hoststate.Reader {
-	if r.power == nil {
-		isOff := func(ctx context.Context, name core.NodeName) (bool, error) { return r.Machines.IsOff(ctx, name) }
-		r.power = &hoststate.Reader{Cluster: r.Cluster, IsOff: isOff, Log: r.Log}
-	}
-	return r.power
-}
-
-// holds reports whether the run of the front-end continues, and keepone is configured to restart its virtual machines.
-func (r *Restarter) holds(s *core.State) bool {
-	g := s.Services[r.Service].Grant
-	if !IsNeeded(s, r.Service) || g == nil {
-		return false
-	}
-	isSameRun := g.Node == r.Node && g.Epoch == r.grant.Epoch && g.Run == r.grant.Run
-	return isSameRun && g.Phase == core.PhaseRunning
 }
 
 // timedPass runs a pass, and returns when the next one is due, or zero if none is.
@@ -335,7 +193,7 @@ func (r *Restarter) localFacts(s *core.State) string {
 	fmt.Fprint(&text, s.Maintenance.On, s.Services[r.Service].TurnedBack, s.Document.Version)
 	key := string(r.Service)
 	fmt.Fprint(&text, " ", s.Rows(opennebula.UnconfirmedVMs.Name)[key].Version, s.Rows(opennebula.UnlockedVMs.Name)[key].Version)
-	fmt.Fprint(&text, " ", s.Rows(opennebula.StoppedVMs.Name)[key].Version, " ", r.crashWatch.version())
+	fmt.Fprint(&text, " ", s.Rows(opennebula.StoppedVMs.Name)[key].Version, " ", r.crashes.crashWatch.version())
 	for _, name := range s.NodeNames() {
 		fmt.Fprint(&text, " ", s.Nodes[name].State, s.Nodes[name].Standby, s.Machines[name].LastDown())
 	}

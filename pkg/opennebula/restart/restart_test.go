@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -312,7 +313,7 @@ func TestHangingStartMovesOnceItsHostIsQuiet(t *testing.T) {
 
 		// The driver may only have been slow, and its connection would outlast the boot of the host.
 		checks := w.hosts[n1].loginChecks
-		w.pass(driverTime - time.Minute)
+		w.pass(decide.DriverTime - time.Minute)
 		if w.hosts[n1].loginChecks < checks+10 {
 			t.Error("new connections are not closed any more")
 		}
@@ -337,7 +338,7 @@ func TestHangingStartWaitsIfItMayBeQueued(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.addVM("BOOT", n1)
 				prepare(w)
-				w.loseN1(driverTime - time.Second)
+				w.loseN1(decide.DriverTime - time.Second)
 				w.wantSent("disable n1; block client of vm0")
 				w.pass(10 * time.Second)
 				w.wantSent("succeed vm0; lose n1; migrate vm0 to n2")

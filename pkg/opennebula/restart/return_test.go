@@ -11,16 +11,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // These tests are about single steps in the return of a host. hosts_test.go has whole returns.
 
 // bootedN1 returns an inventory, and the loss of n1, which booted two minutes ago and runs no VM.
-func (w *world) bootedN1(r *Restarter, step opennebula.ReturnStep) (*inventory, *loss) {
+func (w *world) bootedN1(r *Restarter, step opennebula.ReturnStep) (*decide.Inventory, *loss) {
 	s := w.inventory(r)
-	h := s.hosts[n1]
-	h.domains = libvirt.Domains{}
-	return s, &loss{Loss: opennebula.Loss{Open: true, Down: s.at.Add(-2 * time.Minute), Return: step}, machine: h.machine, host: h}
+	h := s.Hosts[n1]
+	h.Domains = libvirt.Domains{}
+	return s, &loss{Loss: opennebula.Loss{Open: true, Down: s.At.Add(-2 * time.Minute), Return: step}, machine: h.Machine, host: h}
 }
 
 func TestStepsInTheReturnOfAHost(t *testing.T) {
@@ -57,8 +58,8 @@ func TestStepsInTheReturnOfAHost(t *testing.T) {
 				w.broken[c.broken] = true
 				r := w.idleRestarter()
 				s, l := w.bootedN1(r, c.from)
-				r.loginChecks[l.host.ID] = &loginCheck{down: l.Down, isDone: true}
-				next := r.returnHost(w.t.Context(), &w.state, s, l)
+				r.hosts.loginChecks[l.host.ID] = &loginCheck{down: l.Down, isDone: true}
+				next := r.hosts.returnHost(w.t.Context(), &w.state, s, l)
 				w.wantSent(c.sent)
 				if l.Return != c.to || next != c.next || (l.Obstacle != "") != (c.broken != "") {
 					t.Errorf("step %q, pace %d, obstacle %q", l.Return, next, l.Obstacle)
@@ -75,7 +76,7 @@ func TestHostThatCannotBeEnabledKeepsItsStep(t *testing.T) {
 		for range 2 {
 			s, l := w.bootedN1(r, opennebula.ReturnAgentDue)
 			l.Down = 1
-			r.returnHost(w.t.Context(), &w.state, s, l)
+			r.hosts.returnHost(w.t.Context(), &w.state, s, l)
 			if l.Return != opennebula.ReturnAgentDue {
 				t.Errorf("the step is %q", l.Return)
 			}
@@ -164,12 +165,12 @@ func TestOnlyASecondCopyKeepsALostHostOutOfUse(t *testing.T) {
 		"it has only rebooted":           {"RUNNING", n3, false, true, false},
 	} {
 		s := newSurvey()
-		vm, h := s.add(c.state, c.listedOn), s.hosts[n2]
+		vm, h := add(s, c.state, c.listedOn), s.Hosts[n2]
 		h.Lost = c.marked
 		if c.runs {
-			h.domains[vm] = false
+			h.Domains[vm] = false
 		}
-		if obstacle, advice := s.whyUnfit(h); (obstacle != "") != c.want || strings.Contains(advice, "virsh destroy one-0") != c.want {
+		if obstacle, advice := whyUnfit(s, h); (obstacle != "") != c.want || strings.Contains(advice, "virsh destroy one-0") != c.want {
 			t.Errorf("%s: %q, %q", name, obstacle, advice)
 		}
 	}
@@ -177,25 +178,25 @@ func TestOnlyASecondCopyKeepsALostHostOutOfUse(t *testing.T) {
 
 func TestHostIsAboutToReturnOnlyWhileItsAgentStarts(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*inventory, *loss)
+		change func(*decide.Inventory, *loss)
 		want   bool
 	}{
-		"its agent is due":      {func(*inventory, *loss) {}, true},
-		"it was enabled":        {func(_ *inventory, l *loss) { l.Return = opennebula.ReturnEnabled }, true},
-		"it is not fit for use": {func(_ *inventory, l *loss) { l.Return = "" }, false},
-		"it is silent again":    {func(_ *inventory, l *loss) { l.host.machine.State = hoststate.Silent }, false},
-		"it was deleted":        {func(_ *inventory, l *loss) { l.host = nil }, false},
-		"its agent is overdue":  {func(s *inventory, _ *loss) { s.now = s.now.Add(agentTime) }, false},
-		"it has booted again": {func(s *inventory, l *loss) {
-			s.now = s.now.Add(agentTime)
+		"its agent is due":      {func(*decide.Inventory, *loss) {}, true},
+		"it was enabled":        {func(_ *decide.Inventory, l *loss) { l.Return = opennebula.ReturnEnabled }, true},
+		"it is not fit for use": {func(_ *decide.Inventory, l *loss) { l.Return = "" }, false},
+		"it is silent again":    {func(_ *decide.Inventory, l *loss) { l.host.Machine.State = hoststate.Silent }, false},
+		"it was deleted":        {func(_ *decide.Inventory, l *loss) { l.host = nil }, false},
+		"its agent is overdue":  {func(s *decide.Inventory, _ *loss) { s.Now = s.Now.Add(agentTime) }, false},
+		"it has booted again": {func(s *decide.Inventory, l *loss) {
+			s.Now = s.Now.Add(agentTime)
 			l.Down++
 		}, true},
 	} {
-		s, r := newSurvey(), Restarter{memory: newMemory()}
-		l := &loss{Loss: opennebula.Loss{Open: true, Down: 1, Return: opennebula.ReturnAgentDue}, host: s.hosts[n2]}
-		r.agentStartOf(s, l)
+		s, r := newSurvey(), New(Parts{})
+		l := &loss{Loss: opennebula.Loss{Open: true, Down: 1, Return: opennebula.ReturnAgentDue}, host: s.Hosts[n2]}
+		r.hosts.agentStartOf(s, l)
 		c.change(s, l)
-		if got := r.isAboutToReturn(s, l); got != c.want {
+		if got := r.hosts.isAboutToReturn(s, l); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

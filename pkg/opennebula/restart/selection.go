@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -31,6 +32,11 @@ type selection struct {
 	since    time.Time // of the first pass after the last complete list; zero if there was none
 	waiting  map[int]waitingVM
 	crashed  []int // are listed in any case
+
+	// These describe the present pass.
+	isPartial bool         // it has listed only the VMs that concern the losses
+	isReused  map[int]bool // VMs whose details are those of an earlier pass
+	took      time.Duration
 }
 
 // waitingVM is a VM that could have started, if it were not for starts_per_host.
@@ -41,14 +47,14 @@ type waitingVM struct {
 }
 
 // listVMs adds the short form of the VMs to an inventory that has the hosts.
-func (r *Restarter) listVMs(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
+func (r *cloudReader) listVMs(ctx context.Context, state *core.State, s *decide.Inventory, losses []*loss) error {
 	if r.maySelect(state, s, losses) {
-		vms, err := r.Cloud.VMSet(ctx, opennebula.SortedSet(slices.Concat(s.concernedVMs(losses), r.selection.crashed)))
+		vms, err := r.Cloud.VMSet(ctx, opennebula.SortedSet(slices.Concat(concernedVMs(s, losses), r.selection.crashed)))
 		if err == nil {
 			s.VMs = vms
-			s.isPartial = true
+			r.selection.isPartial = true
 			if r.selection.since.IsZero() {
-				r.selection.since = s.now
+				r.selection.since = s.Now
 			}
 			return nil
 		}
@@ -60,8 +66,8 @@ func (r *Restarter) listVMs(ctx context.Context, state *core.State, s *inventory
 }
 
 // maySelect reports whether the pass has nothing to do but to start the VMs of hosts that are off.
-func (r *Restarter) maySelect(state *core.State, s *inventory, losses []*loss) bool {
-	isOverdue := !r.selection.since.IsZero() && s.now.Sub(r.selection.since) > selectFor
+func (r *cloudReader) maySelect(state *core.State, s *decide.Inventory, losses []*loss) bool {
+	isOverdue := !r.selection.since.IsZero() && s.Now.Sub(r.selection.since) > selectFor
 	if r.selection.needsAll || isOverdue {
 		return false
 	}
@@ -72,19 +78,19 @@ func (r *Restarter) maySelect(state *core.State, s *inventory, losses []*loss) b
 	if slices.ContainsFunc(losses, func(l *loss) bool { return l.machine.State != hoststate.Off || l.machine.IsCutOff() }) {
 		return false
 	}
-	return !slices.ContainsFunc(s.hosts, func(h *host) bool { return h.machine.State == hoststate.Silent })
+	return !slices.ContainsFunc(s.Hosts, func(h *decide.Host) bool { return h.Machine.State == hoststate.Silent })
 }
 
 // concernedVMs returns the VMs of the losses, those of the lost hosts, and those that are being migrated. OpenNebula counts
 // the last ones on both hosts.
-func (s *inventory) concernedVMs(losses []*loss) []int {
+func concernedVMs(s *decide.Inventory, losses []*loss) []int {
 	var vms []int
 	for _, l := range losses {
 		vms = slices.Concat(vms, l.Pending, l.Left, l.remaining.VMs)
 	}
 	seen := map[int]bool{}
-	for _, h := range s.hosts {
-		isLost := h.isOff() || h.sharesNameOf != ""
+	for _, h := range s.Hosts {
+		isLost := h.IsOff() || h.SharesNameOf != ""
 		for _, vm := range h.VMs {
 			if isLost || seen[vm] {
 				vms = append(vms, vm)
@@ -96,33 +102,33 @@ func (s *inventory) concernedVMs(losses []*loss) []int {
 }
 
 // planNextReading decides what the next pass lists, and returns the pace with which it has to follow.
-func (r *Restarter) planNextReading(s *inventory, p plan, next pace) pace {
+func (r *cloudReader) planNextReading(s *decide.Inventory, p decide.Plan, next pace) pace {
 	r.selection.needsAll = next != paceBusy
 	for vm, decided := range p {
 		// Whether a driver has stopped depends on the operations of all VMs, and so does a report about a host that is up.
-		reportsLiveHost := decided.command == vmstate.ReportLost && !s.host(s.Details[vm].Last().HostID).isOff()
-		if decided.hangs || reportsLiveHost {
+		reportsLiveHost := decided.Command == vmstate.ReportLost && !s.Host(s.Details[vm].Last().HostID).IsOff()
+		if decided.Hangs || reportsLiveHost {
 			r.selection.needsAll = true
 		}
 	}
 	r.rememberWaiting(s, p)
-	if s.isPartial {
+	if r.selection.isPartial {
 		return paceBusy
 	}
 	return next
 }
 
 // rememberWaiting keeps the details of the VMs that wait for their turn.
-func (r *Restarter) rememberWaiting(s *inventory, p plan) {
+func (r *cloudReader) rememberWaiting(s *decide.Inventory, p decide.Plan) {
 	waiting := map[int]waitingVM{}
 	for _, vm := range s.VMs {
 		decided := p[vm.ID]
-		waitsForTurn := decided.target != nil && decided.command == vmstate.None && vmstate.OfListed(vm).Phase == vmstate.Unknown
-		if !waitsForTurn && !decided.isDeferred {
+		waitsForTurn := decided.Target != nil && decided.Command == vmstate.None && vmstate.OfListed(vm).Phase == vmstate.Unknown
+		if !waitsForTurn && !decided.IsDeferred {
 			continue
 		}
-		readAt := s.now
-		if s.isReused[vm.ID] {
+		readAt := s.Now
+		if r.selection.isReused[vm.ID] {
 			readAt = r.selection.waiting[vm.ID].readAt
 		}
 		waiting[vm.ID] = waitingVM{listed: vm, details: s.Details[vm.ID], readAt: readAt}
@@ -131,21 +137,21 @@ func (r *Restarter) rememberWaiting(s *inventory, p plan) {
 }
 
 // readDetails reads the VMs for which wanted returns true, and what their placement depends on.
-func (r *Restarter) readDetails(ctx context.Context, s *inventory, wanted func(oned.VM) bool) error {
+func (r *cloudReader) readDetails(ctx context.Context, s *decide.Inventory, wanted func(oned.VM) bool) error {
 	began := clock.Now(ctx)
-	defer func() { s.readingTook += clock.Since(ctx, began) }()
+	defer func() { r.selection.took += clock.Since(ctx, began) }()
 	var vms []int
 	reused := map[int]oned.Details{}
-	if s.isReused == nil {
-		s.isReused = map[int]bool{}
+	if r.selection.isReused == nil {
+		r.selection.isReused = map[int]bool{}
 	}
 	for _, vm := range s.VMs {
 		known, isKnown := r.selection.waiting[vm.ID]
 		switch {
 		case !wanted(vm):
-		case isKnown && known.listed == vm && s.now.Sub(known.readAt) < detailsValid:
+		case isKnown && known.listed == vm && s.Now.Sub(known.readAt) < detailsValid:
 			reused[vm.ID] = known.details
-			s.isReused[vm.ID] = true
+			r.selection.isReused[vm.ID] = true
 		default:
 			vms = append(vms, vm.ID)
 		}
@@ -164,6 +170,6 @@ func (r *Restarter) readDetails(ctx context.Context, s *inventory, wanted func(o
 		return err
 	}
 	r.readCopies(ctx, s)
-	s.rules, err = r.Cloud.GroupRules(ctx)
+	s.Rules, err = r.Cloud.GroupRules(ctx)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -67,7 +68,7 @@ func TestStartsPerHostFollowItsSize(t *testing.T) {
 			w.state.Spec.Services[0].Guests = core.GuestsSpec{StartsPerHost: c.setting}
 			atOnce := w.startSlowly()
 			w.change(time.Second, func() { w.cutPower(n1) })
-			if got := w.countStarting(); got != 2*c.want || *atOnce != commandsAtOnce {
+			if got := w.countStarting(); got != 2*c.want || *atOnce != decide.CommandsAtOnce {
 				t.Errorf("%+v: %d VMs start on two hosts, with up to %d commands at once", c, got, *atOnce)
 			}
 		})
@@ -117,28 +118,28 @@ func TestReportAboutALiveHostIsFollowedByACompleteList(t *testing.T) {
 		w.addVMs(2, n2)
 		r := w.idleRestarter()
 		state, _ := w.Watch()
-		s, err := r.read(t.Context(), &state, r.powerReader().Machines(t.Context(), &state, w.OwnView(state)))
+		s, err := r.reader.read(t.Context(), &state, r.powerReader().Machines(t.Context(), &state, w.OwnView(state)))
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.VMs = s.VMs[:1]
-		s.isPartial = true
+		r.reader.selection.isPartial = true
 		s.Details[0] = w.vms[0].Details
-		p := plan{0: {command: vmstate.ReportLost}}
-		if next := r.planNextReading(s, p, paceBusy); next != paceBusy || !r.selection.needsAll {
-			t.Errorf("the next pass has the pace %d, and %+v", next, r.selection)
+		p := decide.Plan{0: {Command: vmstate.ReportLost}}
+		if next := r.reader.planNextReading(s, p, paceBusy); next != paceBusy || !r.reader.selection.needsAll {
+			t.Errorf("the next pass has the pace %d, and %+v", next, r.reader.selection)
 		}
 	})
 }
 
 func TestBatches(t *testing.T) {
-	s, p := newSurvey(), plan{}
+	s, p := newSurvey(), decide.Plan{}
 	for vm, d := range []oned.Details{{}, {Lock: 1}, {}, {}, {Needs: oned.Needs{Priority: 1}}, {}} {
 		s.Details[vm] = d
-		p[vm] = decision{command: vmstate.Migrate}
+		p[vm] = decide.Decision{Command: vmstate.Migrate}
 	}
-	p[5] = decision{command: vmstate.ReportLost}
-	if got := s.batches(p); !slices.EqualFunc(got, [][]int{{4}, {0}, {1}, {2, 3}}, slices.Equal) {
+	p[5] = decide.Decision{Command: vmstate.ReportLost}
+	if got := batches(s, p); !slices.EqualFunc(got, [][]int{{4}, {0}, {1}, {2, 3}}, slices.Equal) {
 		t.Errorf("the batches are %v", got)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
-	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -28,13 +28,29 @@ const (
 // timeout, and the pause between two passes.
 const LoginAhead = 4 * time.Second
 
+// fenceRequester gets the proof for a silent machine whose VMs could run elsewhere. core and package hostfence may still refuse.
+type fenceRequester struct {
+	*run
+	reader *cloudReader
+
+	view    core.View // of the leader, at the start of the pass
+	viewAt  core.Time
+	fences  map[core.NodeName]*fenceTry
+	storage map[core.NodeName]*storageAttempt
+	fencing clock.Group
+}
+
+func newFenceRequester(shared *run, reader *cloudReader) *fenceRequester {
+	return &fenceRequester{run: shared, reader: reader, fences: map[core.NodeName]*fenceTry{}, storage: map[core.NodeName]*storageAttempt{}}
+}
+
 // prepareFences begins the checks for the machines that will soon have been silent for guests_after.
-func (r *Restarter) prepareFences(ctx context.Context, state *core.State, machines []hoststate.Machine) {
-	after := state.GuestsAfter(r.Service)
+func (f *fenceRequester) prepareFences(ctx context.Context, state *core.State, machines []hoststate.Machine) {
+	after := state.GuestsAfter(f.Service)
 	for _, m := range machines {
 		isDueSoon := m.Silent >= after-LoginAhead && m.Silent < after
 		if m.State == hoststate.Silent && m.BMC.On && isDueSoon {
-			r.Machines.PrepareFence(ctx, m.Name)
+			f.Machines.PrepareFence(ctx, m.Name)
 		}
 	}
 }
@@ -57,16 +73,16 @@ func (t *fenceTry) isOpen() bool {
 }
 
 // updateSilent handles a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
-func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inventory, l *loss) pace {
-	l.Pending = s.activeOn(l.host)
+func (f *fenceRequester) updateSilent(ctx context.Context, state *core.State, s *decide.Inventory, l *loss) pace {
+	l.Pending = s.ActiveOn(l.host)
 	switch l.machine.State {
 	case hoststate.Up, hoststate.Off: // it sends heartbeats again, or its proof is older than the setup or the state of the volume
 		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.Down}, l.Told.At != 0 && l.machine.State == hoststate.Up
 		return paceNone
 	case hoststate.Silent:
-		r.fenceIfDue(ctx, state, s, l)
+		f.fenceIfDue(ctx, state, s, l)
 	case hoststate.Unknown:
-		isSlow := s.at.Sub(l.machine.Down) >= bootTime
+		isSlow := s.At.Sub(l.machine.Down) >= bootTime
 		if isSlow && len(l.Pending) > 0 && isSwitchedOnAgain(state, l.machine) {
 			l.Obstacle, l.Advice = slowBoot(l.machine)
 			l.NeedsConfirmation = l.machine.IsNode
@@ -77,98 +93,75 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inve
 
 // updateSilentAgain handles a machine that is silent before its last loss is closed. VMs may have started there since that
 // loss, and the status has to name them if no fence follows.
-func (r *Restarter) updateSilentAgain(ctx context.Context, state *core.State, s *inventory, l *loss) {
-	r.fenceIfDue(ctx, state, s, l)
+func (f *fenceRequester) updateSilentAgain(ctx context.Context, state *core.State, s *decide.Inventory, l *loss) {
+	f.fenceIfDue(ctx, state, s, l)
 	l.addUnreachableVMs(s)
 }
 
 // addUnreachableVMs lists the VMs about which nothing is known while the loss has an obstacle.
-func (l *loss) addUnreachableVMs(s *inventory) {
+func (l *loss) addUnreachableVMs(s *decide.Inventory) {
 	if l.Obstacle == "" {
 		return
 	}
-	for _, vm := range s.activeOn(l.host) {
+	for _, vm := range s.ActiveOn(l.host) {
 		if !slices.Contains(l.Pending, vm) && !slices.Contains(l.Left, vm) {
 			l.Unreachable = append(l.Unreachable, vm)
 		}
 	}
 }
 
-// activeOn returns the VMs that OpenNebula counts as running on a host, and those that are being migrated away from it.
-// The host may be nil.
-func (s *inventory) activeOn(h *host) (vms []int) {
-	if h == nil {
-		return nil
-	}
-	for _, vm := range s.VMs {
-		isListed := vm.HostID == h.ID && vm.State == oned.StateActive
-		if isListed || s.isLeaving(vm.ID, h) {
-			vms = append(vms, vm.ID)
-		}
-	}
-	slices.Sort(vms)
-	return vms
-}
-
-// isLeaving reports whether a VM is being migrated away from a host. OpenNebula lists such a VM on the target, although
-// it runs on the source until the very end.
-func (s *inventory) isLeaving(vm int, source *host) bool {
-	d, isRead := s.Details[vm]
-	return isRead && vmstate.Of(d).Phase == vmstate.Migrating && vmstate.Previous(d).HostID == source.ID
-}
-
 // fenceIfDue requests the fence of a silent machine, or records why it does not. core and the front-end's checks may still
 // refuse the request. A host whose BMC reports off is fenced immediately, because that only commits the proof.
-func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *inventory, l *loss) {
-	m, after := l.machine, state.GuestsAfter(r.Service)
-	noStorageFence, isPending := r.storageObstacle(state, m.Name)
+func (f *fenceRequester) fenceIfDue(ctx context.Context, state *core.State, s *decide.Inventory, l *loss) {
+	m, after := l.machine, state.GuestsAfter(f.Service)
+	noStorageFence, isPending := f.storageObstacle(state, m.Name)
 	deviceResponds := m.BMC.On || noStorageFence.Kind == opennebula.FenceDeviceResponds
-	storageVerdict := r.verdict(state, r.intervention(core.StorageFenceForVMs, l))
+	storageVerdict := f.verdict(state, f.intervention(core.StorageFenceForVMs, l))
 	switch {
 	case l.host == nil || (m.BMC.Off && m.IsNode): // the leader commits the proof of a node
 	case m.BMC.Off:
-		l.Obstacle = r.requestFence(ctx, l)
-	case m.Silent < after || len(s.activeOn(l.host))+len(s.dueOn(l.host)) == 0:
+		l.Obstacle = f.requestFence(ctx, l)
+	case m.Silent < after || len(s.ActiveOn(l.host))+len(s.DueOn(l.host)) == 0:
 	case deviceResponds:
-		r.powerOffIfAllowed(ctx, state, s, l, slices.Concat(s.activeOn(l.host), s.dueOn(l.host)))
-	case r.lacksDevice(state, m) && storageVerdict.Waits():
+		f.powerOffIfAllowed(ctx, state, s, l, slices.Concat(s.ActiveOn(l.host), s.DueOn(l.host)))
+	case f.lacksDevice(state, m) && storageVerdict.Waits():
 		l.withhold(state, storageVerdict)
 	case !isPending:
 		l.Obstacle, l.Advice = noProof(state, m)
 		l.NeedsConfirmation = m.IsNode && l.Obstacle != ""
-		r.explainNoStorageFence(l, noStorageFence)
+		f.explainNoStorageFence(l, noStorageFence)
 	}
 }
 
 // intervention returns the question to the gate about the machine of a loss.
-func (r *Restarter) intervention(kind core.InterventionKind, l *loss) core.Intervention {
-	return core.Intervention{Kind: kind, Machine: l.machine.Name, Service: r.Service, IsDisabled: l.host != nil && l.mayBeUnderMaintenance()}
+func (f *fenceRequester) intervention(kind core.InterventionKind, l *loss) core.Intervention {
+	return core.Intervention{Kind: kind, Machine: l.machine.Name, Service: f.Service, IsDisabled: l.host != nil && l.mayBeUnderMaintenance()}
 }
 
 // verdict asks the gate with the view of this pass. The best result is core.RuleUnchecked, because Ceph is queried by the
 // fence itself.
-func (r *Restarter) verdict(state *core.State, i core.Intervention) core.Verdict {
-	return core.Gate(state, r.view, r.viewAt, i)
+func (f *fenceRequester) verdict(state *core.State, i core.Intervention) core.Verdict {
+	return core.Gate(state, f.view, f.viewAt, i)
 }
 
 // powerOffIfAllowed requests the power-off of a silent machine for some of its VMs, or records why the gate withholds it.
-func (r *Restarter) powerOffIfAllowed(ctx context.Context, state *core.State, s *inventory, l *loss, vms []int) {
-	i := r.intervention(core.PowerOffForVMs, l)
-	verdict := r.verdict(state, i)
-	if verdict.Rule == core.RuleUnchecked && !r.isBeingFenced(i.Machine) {
-		gains, err := r.gainsFromFence(ctx, s, l.host, vms)
+func (f *fenceRequester) powerOffIfAllowed(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, vms []int) {
+	i := f.intervention(core.PowerOffForVMs, l)
+	verdict := f.verdict(state, i)
+	if verdict.Rule == core.RuleUnchecked && !f.isBeingFenced(i.Machine) {
+		gains, err := f.gainsFromFence(ctx, s, l.host, vms)
 		if err != nil {
-			l.Obstacle = fmt.Sprintf("keepone can't read the VMs of %s: %s", i.Machine, core.Truncate(err.Error(), maxReason))
+			l.Obstacle = fmt.Sprintf("keepone can't read the VMs of %s: %s", i.Machine, core.Truncate(err.Error(), decide.MaxReason))
 			return
 		}
 		i.NoGain = !gains
-		verdict = r.verdict(state, i)
+		verdict = f.verdict(state, i)
 	}
 	if verdict.Rule != core.RuleUnchecked {
 		l.withhold(state, verdict)
 		return
 	}
-	l.Obstacle = r.requestFence(ctx, l)
+	l.Obstacle = f.requestFence(ctx, l)
 	if l.Obstacle != "" {
 		l.Advice = ifItHangs(i.Machine)
 	}
@@ -209,7 +202,7 @@ func (l *loss) mayBeUnderMaintenance() bool {
 
 // noProof returns why a machine whose BMC does not respond can't be proven off, and what to do.
 func noProof(state *core.State, m hoststate.Machine) (obstacle, advice string) {
-	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read, and reports %s", m.Name, core.Truncate(m.BMC.Failure, maxReason))
+	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read, and reports %s", m.Name, core.Truncate(m.BMC.Failure, decide.MaxReason))
 	switch spec := state.Spec.Machine(m.Name); {
 	case spec == nil || spec.BMC == nil:
 		obstacle = fmt.Sprintf("%s is silent and may still run them: it has no BMC in the cluster document", m.Name)
@@ -223,9 +216,9 @@ func noProof(state *core.State, m hoststate.Machine) (obstacle, advice string) {
 }
 
 // explainNoStorageFence adds to the obstacle of a loss why the machine is not cut off from Ceph either.
-func (r *Restarter) explainNoStorageFence(l *loss, obstacle opennebula.FenceObstacle) {
+func (f *fenceRequester) explainNoStorageFence(l *loss, obstacle opennebula.FenceObstacle) {
 	switch {
-	case l.Obstacle == "" || r.StorageFencer == nil:
+	case l.Obstacle == "" || f.StorageFencer == nil:
 		return
 	case !obstacle.Exists() || obstacle.Kind == opennebula.FenceNoDatastore:
 		l.Advice += ". A switched PDU as a second fence device would protect VMs whose disks are not all on Ceph"
@@ -236,7 +229,7 @@ func (r *Restarter) explainNoStorageFence(l *loss, obstacle opennebula.FenceObst
 		l.Advice = "It still runs, so try to repair its network first. If that fails: " + l.Advice
 	}
 	if obstacle.Kind == opennebula.FenceNoPermission { // no other cause can be removed while the machine is silent
-		l.Advice += ". Or " + obstacle.Advice(r.Service)
+		l.Advice += ". Or " + obstacle.Advice(f.Service)
 	}
 }
 
@@ -250,11 +243,11 @@ func slowBoot(m hoststate.Machine) (obstacle, advice string) {
 }
 
 // requestFence begins a request unless one is open or has just failed. It returns why the last one has failed.
-func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
-	try := r.fences[l.machine.Name]
+func (f *fenceRequester) requestFence(ctx context.Context, l *loss) string {
+	try := f.fences[l.machine.Name]
 	if try == nil || try.silence != l.Times.Heard {
 		try = &fenceTry{silence: l.Times.Heard}
-		r.fences[l.machine.Name] = try
+		f.fences[l.machine.Name] = try
 	}
 	try.mu.Lock()
 	defer try.mu.Unlock()
@@ -263,8 +256,8 @@ func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
 	}
 	try.open = true
 	name := l.host.Name
-	r.fencing.Go(r.running, func(ctx context.Context) {
-		err := r.Machines.Fence(ctx, name)
+	f.fencing.Go(f.running, func(ctx context.Context) {
+		err := f.Machines.Fence(ctx, name)
 		try.mu.Lock()
 		defer try.mu.Unlock()
 		try.pause = min(max(2*try.pause, firstFencePause), lastFencePause)
@@ -274,7 +267,7 @@ func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
 		try.open, try.failure = false, ""
 		try.next = clock.Now(ctx).Add(try.pause)
 		if err != nil {
-			try.failure = core.Truncate(strings.TrimSuffix(err.Error(), "."), 2*maxReason)
+			try.failure = core.Truncate(strings.TrimSuffix(err.Error(), "."), 2*decide.MaxReason)
 		}
 	})
 	return try.failure

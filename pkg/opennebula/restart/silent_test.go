@@ -250,7 +250,7 @@ func TestFenceIsPreparedShortlyBeforeItIsDue(t *testing.T) {
 	}
 	inWorld(t, func(w *world) {
 		r := w.restarter()
-		r.prepareFences(w.t.Context(), &w.state, machines)
+		r.fencer.prepareFences(w.t.Context(), &w.state, machines)
 		if !slices.Equal(w.prepared, []core.NodeName{"soon"}) {
 			t.Errorf("prepared %q", w.prepared)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // addStopped adds a VM without a process.
@@ -188,7 +189,7 @@ func TestMigrationThatHasLostItsDriverReturnsToItsSource(t *testing.T) {
 		"only the source runs it":     {false, []int{n1}, time.Minute, "RUNNING"},
 		"the transfer may yet begin":  {false, []int{n1}, transferLag - time.Second, "MIGRATE"},
 		"the transfer is in progress": {false, []int{n1, n3}, time.Minute, "MIGRATE"},
-		"its driver may work":         {true, []int{n1}, 2 * driverTime, "MIGRATE"},
+		"its driver may work":         {true, []int{n1}, 2 * decide.DriverTime, "MIGRATE"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -9,13 +9,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 func TestStorageFenceGetsTheHistoryOfAVM(t *testing.T) {
 	inWorld(t, func(w *world) {
-		var s inventory
+		var s decide.Inventory
 		for id, name := range []core.NodeName{"a", "b", "c", "d"} {
-			s.hosts = append(s.hosts, &host{Offer: oned.Offer{Host: oned.Host{ID: id}}, machine: hoststate.Machine{Name: name}})
+			s.Hosts = append(s.Hosts, &decide.Host{Offer: oned.Offer{Host: oned.Host{ID: id}}, Machine: hoststate.Machine{Name: name}})
 		}
 		for state, want := range map[string]string{"RUNNING": "[c] [a b c]", "MIGRATE": "[b c] [a b c]"} {
 			d := w.addVM(state, n1).Details
@@ -23,7 +24,7 @@ func TestStorageFenceGetsTheHistoryOfAVM(t *testing.T) {
 			for id := range 3 {
 				d.Placements = append(d.Placements, oned.Placement{HostID: id, Run: time.Now(), Action: oned.ActionPoweroff})
 			}
-			if got := fmt.Sprint(s.machinesOf(d)); got != want {
+			if got := fmt.Sprint(machinesOf(&s, d)); got != want {
 				t.Errorf("%s: %s, want %s", state, got, want)
 			}
 		}

@@ -70,7 +70,7 @@ func (c xmlCloud) forecast(t *testing.T) protection.VM {
 	missing, _ := json.Marshal(c.missing)
 	cluster.state.Tables["missing-links"] = map[string]core.Row{"one": {Version: 1, Value: string(missing)}}
 	cluster.editWrites(func(writes *opennebula.Writes) { writes.OnlyCeph = []int{0} })
-	r := &Restarter{Node: "n2", Service: "one", Cluster: cluster, Cloud: c.client(t), Log: slog.New(slog.DiscardHandler)}
+	r := New(Parts{Node: "n2", Service: "one", Cluster: cluster, Cloud: c.client(t), Log: slog.New(slog.DiscardHandler)})
 	all, err := r.ForecastAll(t.Context(), &cluster.state, cluster.OwnView(cluster.state))
 	if err != nil || len(all.VMs) != 1 {
 		t.Fatalf("%+v, %v", all, err)

@@ -59,28 +59,3 @@ func TestRetryWithoutAResponseIsRepeated(t *testing.T) {
 		})
 	}
 }
-
-// keepone has closed the driver's connection because of a proof that was wrong. The driver never reports that.
-func TestStartWithAClosedConnectionIsRepeated(t *testing.T) {
-	const never = 0
-	for name, c := range map[string]struct {
-		closed, command time.Duration // so long ago
-		want            bool
-	}{
-		"closed a minute ago":              {time.Minute, never, true},
-		"just closed":                      {time.Second, never, false},
-		"closed before this start":         {3 * time.Minute, never, false},
-		"the start was repeated meanwhile": {time.Minute, 50 * time.Second, false},
-	} {
-		s := newSurvey()
-		vm := s.add("BOOT", n2)
-		s.hosts[n2].loginsEndedAt = s.now.Add(-c.closed)
-		record := vmRecord{since: s.now.Add(-2 * time.Minute)}
-		if c.command != never {
-			record.commandAt, record.started = s.now.Add(-c.command), true
-		}
-		if got := s.caseOf(vm, record).driverHasStopped(); got != c.want {
-			t.Errorf("%s: the driver counts as stopped: %t", name, got)
-		}
-	}
-}

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -35,7 +36,7 @@ func (u Unmanaged) Protection(ctx context.Context) (opennebula.ProtectionReport,
 	if err != nil {
 		return opennebula.ProtectionReport{}, err
 	}
-	forecast, err := s.forecastAll(ctx)
+	forecast, err := forecastAll(ctx, s)
 	if err != nil {
 		return opennebula.ProtectionReport{}, err
 	}
@@ -44,22 +45,22 @@ func (u Unmanaged) Protection(ctx context.Context) (opennebula.ProtectionReport,
 	}
 	inspector := protection.Inspector{Reach: u.reachUnlessSilent}
 	in := protection.Input{Inspected: inspector.Inspect(ctx, forecast), Unmanaged: &protection.Unmanaged{CephStops: u.CephStops}}
-	s.missingLinks = s.missingLinks.Update(forecast, in.Inspected.Links)
-	s.writes = in.Inspected.UpdateWrites(s.writes, forecast)
-	if in.Forecast, err = s.forecastAll(ctx); err != nil {
+	s.MissingLinks = s.MissingLinks.Update(forecast, in.Inspected.Links)
+	s.Writes = in.Inspected.UpdateWrites(s.Writes, forecast)
+	if in.Forecast, err = forecastAll(ctx, s); err != nil {
 		return opennebula.ProtectionReport{}, err
 	}
 	return protection.Assess(in)
 }
 
 // read returns the inventory that a Restarter would have on a calm day.
-func (u Unmanaged) read(ctx context.Context) (*inventory, error) {
+func (u Unmanaged) read(ctx context.Context) (*decide.Inventory, error) {
 	vms, err := u.Cloud.VMs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s := &inventory{now: clock.Now(ctx), asked: true}
-	s.Inventory = cloud.Inventory{Hosts: u.Hosts, VMs: vms, Details: map[int]oned.Details{}}
+	s := &decide.Inventory{Now: clock.Now(ctx), Asked: true, Requirements: decide.RequirementResults{}}
+	s.Inventory = cloud.Inventory{VMs: vms, Details: map[int]oned.Details{}}
 	var ids []int
 	for _, vm := range vms {
 		ids = append(ids, vm.ID)
@@ -67,15 +68,15 @@ func (u Unmanaged) read(ctx context.Context) (*inventory, error) {
 	if err := s.ReadDetails(ctx, u.Cloud, ids); err != nil {
 		return nil, err
 	}
-	if s.rules, err = u.Cloud.GroupRules(ctx); err != nil {
+	if s.Rules, err = u.Cloud.GroupRules(ctx); err != nil {
 		return nil, err
 	}
 	for _, offer := range u.Hosts {
-		h := &host{Offer: offer, machine: hoststate.Machine{Name: core.NodeName(offer.Name), State: hoststate.Up}}
+		h := &decide.Host{Offer: offer, Machine: hoststate.Machine{Name: core.NodeName(offer.Name), State: hoststate.Up}}
 		if !u.Silent[offer.ID] {
-			h.response = response{askedAt: s.now, domains: libvirt.Domains{}}
+			h.Response = decide.Response{AskedAt: s.Now, Domains: libvirt.Domains{}}
 		}
-		s.hosts = append(s.hosts, h)
+		s.Hosts = append(s.Hosts, h)
 	}
 	s.Storage.Copied = map[int]vmstate.HostFiles{}
 	for _, vm := range ids { // keepone would keep a copy of them

@@ -76,6 +76,18 @@ type worldHost struct {
 	unsentTo     []uint16 // ports
 }
 
+// The times that the tests expect of package decide.
+const (
+	connectTime     = 150 * time.Second
+	untimedBoot     = 30 * time.Second
+	quietTime       = 4 * time.Second
+	lateStart       = 10 * time.Second
+	startTimeout    = 5 * time.Minute
+	stayAfterOutage = 5 * time.Minute
+	maxRetryPause   = 10 * time.Minute
+	transferLag     = 30 * time.Second
+)
+
 var errBroken = errors.New("broken")
 
 type worldVM struct {
@@ -134,7 +146,7 @@ func (w *world) start() {
 }
 
 func (w *world) restarter() *Restarter {
-	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, StorageFencer: w.fencer, Preparer: w.preparer, Files: w, Log: slog.New(slog.DiscardHandler)}
+	return New(Parts{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, StorageFencer: w.fencer, Preparer: w.preparer, Files: w, Log: slog.New(slog.DiscardHandler)})
 }
 
 // idleRestarter returns a Restarter that makes only the passes that the test calls. It reads no BMC.
@@ -142,13 +154,12 @@ func (w *world) idleRestarter() *Restarter {
 	r := w.restarter()
 	r.grant = *w.state.Services["one"].Grant
 	r.started = time.Now().Add(-time.Hour)
-	r.memory = newMemory()
 	ctx, cancel := context.WithCancel(w.t.Context())
 	r.running = ctx
 	w.t.Cleanup(func() {
 		cancel()
 		r.querying.Wait()
-		r.fencing.Wait()
+		r.fencer.fencing.Wait()
 	})
 	return r
 }

@@ -131,7 +131,7 @@ func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, err
 		return nil, err
 	}
 	parts := restartParts{s, service}
-	r := &restart.Restarter{Node: s.Node, Service: service, Cluster: s.RestartCluster(), Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log}
+	r := restart.New(restart.Parts{Node: s.Node, Service: service, Cluster: s.RestartCluster(), Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log})
 	r.Files = s.filesClient(service)
 	if s.Fencer.Fences.Ceph != nil {
 		r.StorageFencer = storagefence.Fencer{Service: service, Cluster: s.RestartCluster(), Ceph: s.Fencer.Fences.Ceph, Witness: s.Fencer.WitnessFor(service), Log: s.Log}
@@ -139,7 +139,7 @@ func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, err
 	return r, nil
 }
 
-// restartParts implements restart.Machines and its optional parts.
+// restartParts implements restart.Machines.
 type restartParts struct {
 	server  *Server
 	service core.ServiceName

@@ -1,4 +1,4 @@
-package restart
+package decide
 
 import (
 	"cmp"
@@ -37,8 +37,8 @@ type attempts struct {
 	first, last time.Time // first is kept when the VM moves
 	// mayHaveDriver means that keepone has given up on a driver on the present host, which may still start the VM there.
 	mayHaveDriver bool
-	// idleSince is the first pass after which the VM has had no driver, and no command but reports. It may be zero.
-	idleSince time.Time
+	// IdleSince is the first pass after which the VM has had no driver, and no command but reports. It may be zero.
+	IdleSince time.Time
 }
 
 // hostFailure is a host on which a VM did not start.
@@ -50,24 +50,24 @@ type hostFailure struct {
 // noteState updates idleSince.
 func (a *attempts) noteState(state vmstate.State, now time.Time) {
 	if state.HasDriver() {
-		a.idleSince = time.Time{}
-	} else if a.idleSince.IsZero() {
-		a.idleSince = now
+		a.IdleSince = time.Time{}
+	} else if a.IdleSince.IsZero() {
+		a.IdleSince = now
 	}
 }
 
-// noteCommand records a command that is being sent for the VM, in a state on a host.
-func (a *attempts) noteCommand(command vmstate.Command, state vmstate.State, own *host, now time.Time) {
+// NoteCommand records a command that is being sent for the VM, in a state on a host.
+func (a *attempts) NoteCommand(command vmstate.Command, state vmstate.State, own *Host, now time.Time) {
 	if isRetry(command) {
 		a.count++
 		a.last = now
 		a.first = cmp.Or(a.first, now)
 	}
-	if state.HasDriver() && own.isUp() {
+	if state.HasDriver() && own.IsUp() {
 		a.mayHaveDriver = true
 	}
 	if command != vmstate.ReportRunning { // any other command may hide a start that a user has just requested
-		a.idleSince = time.Time{}
+		a.IdleSince = time.Time{}
 	}
 }
 
@@ -78,47 +78,44 @@ func (a attempts) isDue(now time.Time) bool {
 }
 
 // hasFailedOn reports whether the VM has recently failed to start on the present boot of a host.
-func (v *vmRecord) hasFailedOn(h *host, now time.Time) bool {
+func (v Record) hasFailedOn(h *Host, now time.Time) bool {
 	failure, failed := v.failedHosts[h.ID]
-	return failed && failure.down == h.machine.Down && now.Sub(failure.at) < failureValid
+	return failed && failure.down == h.Machine.Down && now.Sub(failure.at) < failureValid
 }
 
 // startHere returns the decision to send a command that starts the VM on its host, or to wait for the next attempt.
-func (c vmCase) startHere(command vmstate.Command) decision {
-	var d decision
-	if c.record.attempts.count >= quietTries {
+func (c vmCase) startHere(command vmstate.Command) Decision {
+	var d Decision
+	if c.record.Attempts.count >= quietTries {
 		cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula gives no reason")
 		if refusal := ssh.RefusalIn(ssh.Explain(cause)); refusal != nil { // ssh begins that message with a row of signs
 			cause = "the login there fails, because " + refusal.Error()
 		}
-		d = waitFor(opennebula.ForOperator, "it does not start on %s: %s. keepone keeps trying%s",
-			c.own.Name, core.Truncate(cause, maxReason), adviceToTryNow(command))
+		d = WaitFor(opennebula.ForOperator, "it does not start on %s: %s. keepone keeps trying%s",
+			c.own.Name, core.Truncate(cause, MaxReason), adviceToTryNow(command))
 		if stays := c.whyItStays(); stays != "" {
-			d.reason += ". " + stays
+			d.Reason += ". " + stays
 		}
-		d.keepsFailing = true
+		d.KeepsFailing = true
 	}
-	if !isRetry(command) || c.record.attempts.isDue(c.now) {
-		d.command = command
+	if !isRetry(command) || c.record.Attempts.isDue(c.Now) {
+		d.Command = command
 	}
 	return d
 }
 
 // keepStartFailures gives a VM that is being tried again the reason of its last failure. Otherwise the status would alternate
 // between asking for an operator and telling them to wait.
-func keepStartFailures(p plan, records map[int]*vmRecord) {
+func keepStartFailures(p Plan, known Records) {
 	for vm, d := range p {
-		record := records[vm]
-		switch {
-		case record == nil:
-		case d.keepsFailing:
-			record.startFailure = d.reason
-		case d.outcome == inProgress && record.startFailure != "":
-			d.keepsFailing = true
-			d.waitsFor = opennebula.ForOperator
-			d.reason = record.startFailure
-			p[vm] = d
+		record := known[vm]
+		if record == nil || record.startFailure == "" || d.KeepsFailing || d.Outcome != InProgress {
+			continue
 		}
+		d.KeepsFailing = true
+		d.WaitsFor = opennebula.ForOperator
+		d.Reason = record.startFailure
+		p[vm] = d
 	}
 }
 
@@ -131,47 +128,51 @@ func adviceToTryNow(command vmstate.Command) string {
 
 // startHereOrElsewhere returns the decision for a VM that its host does not run. If place finds no other host, it uses
 // the decision in otherwise.
-func (c vmCase) startHereOrElsewhere() decision {
+func (c vmCase) startHereOrElsewhere() Decision {
 	here := c.startHere(c.state.HostUp)
 	if !c.mayLeaveLiveHost() {
 		return here
 	}
 	// The commands for a host that is off lead to UNKNOWN, and from there to another host.
-	d := decision{moves: true, command: c.state.HostOff, otherwise: &here}
-	idleSince := c.record.attempts.idleSince
-	isCertainlyAbsent := !idleSince.IsZero() && c.own.askedAt.Sub(idleSince) >= lateStart
-	if d.command == vmstate.Migrate && !isCertainlyAbsent { // I3
-		d.command = vmstate.None
+	d := Decision{Moves: true, Command: c.state.HostOff, otherwise: &here}
+	idleSince := c.record.Attempts.IdleSince
+	isCertainlyAbsent := !idleSince.IsZero() && c.own.AskedAt.Sub(idleSince) >= lateStart
+	if d.Command == vmstate.Migrate && !isCertainlyAbsent { // I3
+		d.Command = vmstate.None
 	}
 	return d
 }
 
 // mayLeaveLiveHost reports whether an attempt on the VM's host has failed, and the VM could run on another one.
 func (c vmCase) mayLeaveLiveHost() bool {
-	tried := c.record.attempts
+	tried := c.record.Attempts
 	switch {
 	case tried.count == 0, c.details.Needs.NoRestart:
 		return false
-	case c.state.HasDriver(), tried.mayHaveDriver, c.record.unanswered: // I3: only its own hypervisor refuses a second copy
+	case c.state.HasDriver(), tried.mayHaveDriver, c.record.Unanswered: // I3: only its own hypervisor refuses a second copy
 		return false
 	case c.whyItStays() != "": // I3
 		return false
-	case c.stopped.has(c.id) && (!c.stopped.mayMove || c.now.Sub(tried.first) < stayAfterOutage):
+	case c.Stopped.Has(c.VM) && (!c.Stopped.MayMove || c.Now.Sub(tried.first) < stayAfterOutage):
 		return false
 	}
 	switch c.state.Phase {
 	case vmstate.Booting, vmstate.Running, vmstate.Unknown, vmstate.PoweredOff:
-		return vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id)) == ""
+		return !c.isTiedToHost()
 	}
 	return false
 }
 
 // whyItStays returns a sentence if the VM's earlier process on its host keeps it there, and otherwise "".
 func (c vmCase) whyItStays() string {
-	uncut := c.uncutWrites(c.id, c.own)
-	isTiedAnyway := vmstate.Obstacle(c.details, c.own.Offer, c.Storage.For(c.id)) != ""
-	if uncut == "" || isTiedAnyway || !c.mayHaveLeftWrites(c.id, c.own) {
+	uncut := c.UncutWrites(c.VM, c.own)
+	if uncut == "" || c.isTiedToHost() || !c.MayHaveLeftWrites(c.VM, c.own) {
 		return ""
 	}
 	return fmt.Sprintf("It can move only after a reboot or a fence of %s, where its last writes may still be queued, because %s", c.own.Name, uncut)
+}
+
+// isRetry reports whether the command starts a VM on the host on which OpenNebula lists it.
+func isRetry(command vmstate.Command) bool {
+	return command == vmstate.Resume || command == vmstate.Retry
 }

@@ -1,4 +1,4 @@
-package restart
+package decide
 
 import (
 	"strings"
@@ -12,28 +12,29 @@ import (
 )
 
 // situation changes the inventory of one VM, and the VM's record.
-type situation func(*inventory, *vmRecord)
+type situation func(*Inventory, *Record)
 
 // decisionCase is a VM in a state, with a placement on each of the hosts. A part of the reason is enough in want.
 type decisionCase struct {
 	state string
 	hosts []int
 	given []situation
-	want  decision
+	want  Decision
 }
 
 func checkDecisions(t *testing.T, cases map[string]decisionCase) {
 	t.Helper()
 	for name, c := range cases {
 		s := newSurvey()
-		vm, record := s.add(c.state, c.hosts...), vmRecord{since: s.now}
+		vm, record := s.add(c.state, c.hosts...), Record{since: s.Now}
 		s.change(vm, func(d *oned.Details) { d.State, d.LCM = stateNumbers(c.state) })
 		for _, change := range c.given {
 			change(s, &record)
 		}
-		got := s.caseOf(vm, record).decide()
-		if strings.Contains(got.reason, c.want.reason) {
-			got.reason = c.want.reason
+		got := s.caseOf(Wanted{VM: vm, Cause: HostLost}, record).decide()
+		got.state, got.Kind = "", ""
+		if strings.Contains(got.Reason, c.want.Reason) {
+			got.Reason = c.want.Reason
 		}
 		if got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
@@ -46,48 +47,48 @@ func given(situations ...situation) []situation { return situations }
 func on(hosts ...int) []int { return hosts }
 
 func withDetails(change func(*oned.Details)) situation {
-	return func(s *inventory, _ *vmRecord) { s.change(0, change) }
+	return func(s *Inventory, _ *Record) { s.change(0, change) }
 }
 
 func withPower(host int, state hoststate.State) situation {
-	return func(s *inventory, _ *vmRecord) {
-		s.hosts[host].machine.State = state
-		s.hosts[host].response = response{}
+	return func(s *Inventory, _ *Record) {
+		s.Hosts[host].Machine.State = state
+		s.Hosts[host].Response = Response{}
 	}
 }
 
 func runningOn(host int) situation {
-	return func(s *inventory, _ *vmRecord) { s.hosts[host].domains[0] = false }
+	return func(s *Inventory, _ *Record) { s.Hosts[host].Domains[0] = false }
 }
 
 func oldResponseOf(host int) situation {
-	return func(s *inventory, _ *vmRecord) { s.hosts[host].askedAt = s.now.Add(-time.Second) }
+	return func(s *Inventory, _ *Record) { s.Hosts[host].AskedAt = s.Now.Add(-time.Second) }
 }
 
 // bootOf has a host boot some time after the VM got its state.
 func bootOf(host int, after time.Duration) situation {
-	return func(s *inventory, _ *vmRecord) { s.hosts[host].machine.Down = s.at.Add(after) }
+	return func(s *Inventory, _ *Record) { s.Hosts[host].Machine.Down = s.At.Add(after) }
 }
 
 // later lets time pass. The hosts that respond are queried again.
 func later(d time.Duration) situation {
-	return func(s *inventory, _ *vmRecord) {
-		s.now, s.at = s.now.Add(d), s.at.Add(d)
-		for _, h := range s.hosts {
-			h.askedAt = s.now
+	return func(s *Inventory, _ *Record) {
+		s.Now, s.At = s.Now.Add(d), s.At.Add(d)
+		for _, h := range s.Hosts {
+			h.AskedAt = s.Now
 		}
 	}
 }
 
-func notQueried(s *inventory, _ *vmRecord) {
-	s.asked = false
-	for _, h := range s.hosts {
-		h.response = response{}
+func notQueried(s *Inventory, _ *Record) {
+	s.Asked = false
+	for _, h := range s.Hosts {
+		h.Response = Response{}
 	}
 }
 
 func rolledBack(after time.Duration) situation {
-	return func(s *inventory, _ *vmRecord) { s.turned = s.now.Add(after) }
+	return func(s *Inventory, _ *Record) { s.Turned = s.Now.Add(after) }
 }
 
 var (
@@ -96,65 +97,65 @@ var (
 	neverRan    = withDetails(func(d *oned.Details) { d.Placements[len(d.Placements)-1].Run = time.Time{} })
 	failedMove  = withDetails(func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: d.Placements[1].HostID} })
 	abandoned   = withDetails(func(d *oned.Details) { d.Placements[0].Action = oned.ActionMigrate })
-	unconfirmed = func(s *inventory, _ *vmRecord) { s.unconfirmed.VMs = []int{0} }
+	unconfirmed = func(s *Inventory, _ *Record) { s.Unconfirmed.VMs = []int{0} }
 )
 
 func TestWishOfTheUserKeepsAVMOff(t *testing.T) {
-	off := decision{outcome: leftOff}
+	off := Decision{Outcome: LeftOff}
 	byUser := withDetails(func(d *oned.Details) { d.Placements[0].Action = oned.ActionPoweroff })
 	checkDecisions(t, map[string]decisionCase{
 		"it was powered off":               {"POWEROFF", on(n2), given(byUser), off},
 		"it was suspended, unconfirmed":    {"SUSPENDED", on(n1), given(unconfirmed), off},
 		"it is to stay off, unconfirmed":   {"RUNNING", on(n1), given(unconfirmed, noRestart), off},
-		"it is to stay off":                {"RUNNING", on(n1), given(noRestart), decision{outcome: leftOff, command: vmstate.ReportLost}},
-		"its boot has to be waited for":    {"BOOT", on(n1), given(noRestart), decision{hangs: true}},
-		"its shutdown needs a response":    {"SHUTDOWN", on(n2), given(notQueried), decision{outcome: leftOff, needsHosts: true}},
+		"it is to stay off":                {"RUNNING", on(n1), given(noRestart), Decision{Outcome: LeftOff, Command: vmstate.ReportLost}},
+		"its boot has to be waited for":    {"BOOT", on(n1), given(noRestart), Decision{Hangs: true}},
+		"its shutdown needs a response":    {"SHUTDOWN", on(n2), given(notQueried), Decision{Outcome: LeftOff, NeedsHosts: true}},
 		"its shutdown is on a silent host": {"SHUTDOWN", on(n2), given(notQueried, withPower(n2, hoststate.Silent)), off},
 	})
 }
 
 func TestOnlyAFirstDeploymentFromBeforeARollbackIsDoubted(t *testing.T) {
 	checkDecisions(t, map[string]decisionCase{
-		"it began before": {"PROLOG_FAILURE", on(n1), given(neverRan, rolledBack(time.Second)), waitFor(opennebula.ForOperator, "older than the rollback")},
-		"it began after":  {"PROLOG_FAILURE", on(n1), given(neverRan, rolledBack(-time.Second)), decision{outcome: leftOff, command: vmstate.Recreate}},
+		"it began before": {"PROLOG_FAILURE", on(n1), given(neverRan, rolledBack(time.Second)), WaitFor(opennebula.ForOperator, "older than the rollback")},
+		"it began after":  {"PROLOG_FAILURE", on(n1), given(neverRan, rolledBack(-time.Second)), Decision{Outcome: LeftOff, Command: vmstate.Recreate}},
 	})
 }
 
 func TestLockOrRefusalStopsOnlyTheCommandsThatItAffects(t *testing.T) {
 	refused := func(age time.Duration) situation {
-		return func(s *inventory, r *vmRecord) { r.refusedCommand = refusal{at: s.now.Add(-age), text: "quota"} }
+		return func(s *Inventory, r *Record) { r.RefusedCommand = Refusal{At: s.Now.Add(-age), Text: "quota"} }
 	}
 	checkDecisions(t, map[string]decisionCase{
-		"a locked VM runs again":   {"RUNNING", on(n2), given(locked, runningOn(n2)), decision{outcome: runsAgain}},
-		"a start was just refused": {"UNKNOWN", on(n2), given(refused(0)), waitFor(opennebula.ForOperator, "quota")},
-		"that was a minute ago":    {"UNKNOWN", on(n2), given(refused(refusalValid)), decision{command: vmstate.Resume}},
-		"it runs after a refusal":  {"UNKNOWN", on(n2), given(refused(0), runningOn(n2)), decision{outcome: runsAgain}},
+		"a locked VM runs again":   {"RUNNING", on(n2), given(locked, runningOn(n2)), Decision{Outcome: RunsAgain}},
+		"a start was just refused": {"UNKNOWN", on(n2), given(refused(0)), WaitFor(opennebula.ForOperator, "quota")},
+		"that was a minute ago":    {"UNKNOWN", on(n2), given(refused(refusalValid)), Decision{Command: vmstate.Resume}},
+		"it runs after a refusal":  {"UNKNOWN", on(n2), given(refused(0), runningOn(n2)), Decision{Outcome: RunsAgain}},
 	})
 }
 
 func TestStartOnAHostThatIsUpNeedsItsResponse(t *testing.T) {
 	checkDecisions(t, map[string]decisionCase{
-		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Silent)), waitFor(opennebula.ForHost, "n2 sends no heartbeats and is not proven off")},
-		"it was not queried":      {"UNKNOWN", on(n2), given(notQueried), decision{needsHosts: true}},
-		"it does not respond":     {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Up)), waitFor(opennebula.ForOperator, "libvirt on n2 does not respond")},
-		"an earlier host runs it": {"UNKNOWN", on(n3, n2), given(runningOn(n3)), waitFor(opennebula.ForOperator, "it runs on n3")},
-		"a third host runs it":    {"MIGRATE", on(n1, n2), given(runningOn(n3)), waitFor(opennebula.ForOperator, "it runs on n3")},
+		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Silent)), WaitFor(opennebula.ForHost, "n2 sends no heartbeats and is not proven off")},
+		"it was not queried":      {"UNKNOWN", on(n2), given(notQueried), Decision{NeedsHosts: true}},
+		"it does not respond":     {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Up)), WaitFor(opennebula.ForOperator, "libvirt on n2 does not respond")},
+		"an earlier host runs it": {"UNKNOWN", on(n3, n2), given(runningOn(n3)), WaitFor(opennebula.ForOperator, "it runs on n3")},
+		"a third host runs it":    {"MIGRATE", on(n1, n2), given(runningOn(n3)), WaitFor(opennebula.ForOperator, "it runs on n3")},
 	})
 }
 
 // I3: the history of the VM names another host on which it may run.
 func TestEarlierHostHasToBeRuledOut(t *testing.T) {
-	moves, retry := decision{moves: true, command: vmstate.Migrate}, decision{command: vmstate.Retry}
+	moves, retry := Decision{Moves: true, Command: vmstate.Migrate}, Decision{Command: vmstate.Retry}
 	silent := withPower(n3, hoststate.Silent)
-	unheard := waitFor(opennebula.ForOperator, "n3, which sends no heartbeats and is not proven off")
+	unheard := WaitFor(opennebula.ForOperator, "n3, which sends no heartbeats and is not proven off")
 	checkDecisions(t, map[string]decisionCase{
 		"the target lacks it":           {"UNKNOWN", on(n1, n3, n1), given(failedMove), moves},
 		"the target is off":             {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, hoststate.Off)), moves},
 		"the target was deleted":        {"UNKNOWN", on(n1, 77, n1), given(failedMove), moves},
 		"the target is silent":          {"UNKNOWN", on(n1, n3, n1), given(failedMove, silent), unheard},
-		"the target was not queried":    {"UNKNOWN", on(n1, n3, n1), given(failedMove, notQueried), decision{needsHosts: true}},
-		"the target does not respond":   {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, hoststate.Up)), waitFor(opennebula.ForOperator, "whose libvirt does not respond")},
-		"its response is too old":       {"UNKNOWN", on(n1, n3, n1), given(failedMove, oldResponseOf(n3)), decision{}},
+		"the target was not queried":    {"UNKNOWN", on(n1, n3, n1), given(failedMove, notQueried), Decision{NeedsHosts: true}},
+		"the target does not respond":   {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, hoststate.Up)), WaitFor(opennebula.ForOperator, "whose libvirt does not respond")},
+		"its response is too old":       {"UNKNOWN", on(n1, n3, n1), given(failedMove, oldResponseOf(n3)), Decision{}},
 		"the old host has booted since": {"BOOT_FAILURE", on(n3, n2), given(abandoned, silent, bootOf(n3, time.Second)), retry},
 		"it booted before the VM":       {"BOOT_FAILURE", on(n3, n2), given(abandoned, silent, bootOf(n3, -time.Second)), unheard},
 		"it has never been down": {
@@ -165,16 +166,16 @@ func TestEarlierHostHasToBeRuledOut(t *testing.T) {
 
 // I3: a driver that still works on a start could continue it after keepone has given another command.
 func TestStartIsRepeatedOnlyOnceItsDriverHasStopped(t *testing.T) {
-	waits, retry := decision{}, decision{command: vmstate.Retry}
-	hangs, moves := decision{moves: true, hangs: true}, decision{moves: true, hangs: true, command: vmstate.Succeed}
+	waits, retry := Decision{}, Decision{Command: vmstate.Retry}
+	hangs, moves := Decision{Moves: true, Hangs: true}, Decision{Moves: true, Hangs: true, Command: vmstate.Succeed}
 	quiet := func(from, until time.Duration) situation {
-		return func(s *inventory, _ *vmRecord) {
-			s.hosts[n1].quiet = quietPeriod{since: s.now.Add(from), until: s.now.Add(until)}
+		return func(s *Inventory, _ *Record) {
+			s.Hosts[n1].Quiet = QuietPeriod{Since: s.Now.Add(from), Until: s.Now.Add(until)}
 		}
 	}
-	commanded := func(s *inventory, r *vmRecord) { r.commandAt = s.now.Add(2 * time.Second) }
-	loginsEnded := func(s *inventory, _ *vmRecord) { s.hosts[n2].loginsEndedAt = s.now }
-	sameSecond := func(s *inventory, _ *vmRecord) { s.started = s.now.Add(time.Second / 2) }
+	commanded := func(s *Inventory, r *Record) { r.CommandAt = s.Now.Add(2 * time.Second) }
+	loginsEnded := func(s *Inventory, _ *Record) { s.Hosts[n2].LoginsEndedAt = s.Now }
+	sameSecond := func(s *Inventory, _ *Record) { s.Started = s.Now.Add(time.Second / 2) }
 	rebooted, connected := bootOf(n2, time.Second), later(connectTime+2*time.Second)
 	checkDecisions(t, map[string]decisionCase{
 		"no boot takes that long":         {"BOOT", on(n2), given(later(vmstate.LongestBoot + 1)), retry},
@@ -190,48 +191,48 @@ func TestStartIsRepeatedOnlyOnceItsDriverHasStopped(t *testing.T) {
 		"its dead host got a later proof": {"BOOT", on(n1), given(bootOf(n1, time.Second), connected), hangs},
 		"its dead host is quiet":          {"BOOT", on(n1), given(quiet(0, quietTime)), moves},
 		"only for a moment":               {"BOOT", on(n1), given(quiet(time.Minute, time.Minute+time.Second)), hangs},
-		"the drivers are busy":            {"BOOT", on(n1), given(quiet(0, quietTime), func(s *inventory, _ *vmRecord) { s.driversAreBusy = true }), hangs},
-		"every driver has timed out":      {"BOOT", on(n1), given(later(driverTime + 1)), moves},
+		"the drivers are busy":            {"BOOT", on(n1), given(quiet(0, quietTime), func(s *Inventory, _ *Record) { s.DriversAreBusy = true }), hangs},
+		"every driver has timed out":      {"BOOT", on(n1), given(later(DriverTime + 1)), moves},
 	})
 }
 
 func TestMigrationToAHostThatIsUpIsFinishedFromWhatBothRun(t *testing.T) {
 	checkDecisions(t, map[string]decisionCase{
-		"it has arrived":                   {"MIGRATE", on(n3, n2), given(runningOn(n2)), decision{command: vmstate.Succeed}},
-		"it runs before it was even saved": {"SAVE_MIGRATE", on(n3, n2), given(runningOn(n2)), decision{}},
-		"neither host runs it":             {"MIGRATE", on(n3, n2), nil, decision{command: vmstate.Fail}},
-		"its source is off":                {"MIGRATE", on(n1, n2), nil, decision{command: vmstate.Fail, hangs: true}},
-		"its source still runs it":         {"MIGRATE", on(n3, n2), given(runningOn(n3)), waitFor(opennebula.ForHost, "from n3, which may still run it")},
-		"its target is off":                {"MIGRATE", on(n3, n1), nil, decision{command: vmstate.Fail, hangs: true}},
+		"it has arrived":                   {"MIGRATE", on(n3, n2), given(runningOn(n2)), Decision{Command: vmstate.Succeed}},
+		"it runs before it was even saved": {"SAVE_MIGRATE", on(n3, n2), given(runningOn(n2)), Decision{}},
+		"neither host runs it":             {"MIGRATE", on(n3, n2), nil, Decision{Command: vmstate.Fail}},
+		"its source is off":                {"MIGRATE", on(n1, n2), nil, Decision{Command: vmstate.Fail, Hangs: true}},
+		"its source still runs it":         {"MIGRATE", on(n3, n2), given(runningOn(n3)), WaitFor(opennebula.ForHost, "from n3, which may still run it")},
+		"its target is off":                {"MIGRATE", on(n3, n1), nil, Decision{Command: vmstate.Fail, Hangs: true}},
 	})
 }
 
 func TestAcceptedMigrationGetsTimeToBegin(t *testing.T) {
-	newFrontEnd := func(s *inventory, _ *vmRecord) { s.started = s.now.Add(time.Second) }
-	ownStart := func(_ *inventory, r *vmRecord) { r.started = true }
+	newFrontEnd := func(s *Inventory, _ *Record) { s.Started = s.Now.Add(time.Second) }
+	ownStart := func(_ *Inventory, r *Record) { r.Started = true }
 	checkDecisions(t, map[string]decisionCase{
-		"this Restarter has sent it": {"UNKNOWN", on(n2), given(neverRan, newFrontEnd, ownStart), decision{}},
-		"the VM is in another state": {"POWEROFF", on(n2), given(neverRan), decision{command: vmstate.Resume}},
+		"this Restarter has sent it": {"UNKNOWN", on(n2), given(neverRan, newFrontEnd, ownStart), Decision{}},
+		"the VM is in another state": {"POWEROFF", on(n2), given(neverRan), Decision{Command: vmstate.Resume}},
 	})
 }
 
 // I3: its driver may still be logging in to the dead host, and would deploy the VM when that host is back.
 func TestStartInTheFirstSecondOfAFrontEndHasADriver(t *testing.T) {
 	frontEndAfter := func(d time.Duration) situation {
-		return func(s *inventory, _ *vmRecord) {
-			second := s.now.Truncate(time.Second)
+		return func(s *Inventory, _ *Record) {
+			second := s.Now.Truncate(time.Second)
 			s.change(0, func(details *oned.Details) { details.Placements[0].Run = second })
-			s.started = second.Add(d)
+			s.Started = second.Add(d)
 		}
 	}
 	checkDecisions(t, map[string]decisionCase{
-		"the same second": {"BOOT", on(n1), given(frontEndAfter(100 * time.Millisecond)), decision{moves: true, hangs: true}},
-		"the next second": {"BOOT", on(n1), given(frontEndAfter(time.Second)), decision{moves: true, hangs: true, command: vmstate.Succeed}},
+		"the same second": {"BOOT", on(n1), given(frontEndAfter(100 * time.Millisecond)), Decision{Moves: true, Hangs: true}},
+		"the next second": {"BOOT", on(n1), given(frontEndAfter(time.Second)), Decision{Moves: true, Hangs: true, Command: vmstate.Succeed}},
 	})
 }
 
 func TestVMThatCannotMoveKeepsItsState(t *testing.T) {
-	want := waitFor(opennebula.ForHost, "PCI device")
+	want := WaitFor(opennebula.ForHost, "PCI device")
 	pci := withDetails(func(d *oned.Details) { d.Needs.PCI = true })
 	checkDecisions(t, map[string]decisionCase{
 		"unknown":     {"UNKNOWN", on(n1), given(pci), want},
@@ -246,14 +247,14 @@ func TestCommandGetsTimeToTakeEffect(t *testing.T) {
 		want       bool
 	}{
 		"no effect yet":          {time.Second, false, true},
-		"no effect for too long": {repeatAfter, false, false},
+		"no effect for too long": {RepeatAfter, false, false},
 		"the next step":          {time.Second, true, false},
 	} {
-		record := vmRecord{since: began.Add(-time.Minute), commandAt: began}
+		record := Record{since: began.Add(-time.Minute), CommandAt: began}
 		if c.hasChanged {
 			record.since = began.Add(time.Millisecond)
 		}
-		if got := record.isTooSoon(began.Add(c.age)); got != c.want {
+		if got := record.IsTooSoon(began.Add(c.age)); got != c.want {
 			t.Errorf("%s: too soon is %t", name, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package restart
+package decide
 
 import (
 	"testing"
@@ -8,11 +8,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
-func targetOf(d decision) string {
-	if d.target == nil {
+func targetOf(d Decision) string {
+	if d.Target == nil {
 		return ""
 	}
-	return d.target.Name
+	return d.Target.Name
 }
 
 // n2 has the most memory, so it is the first choice. VM 0 is placed first, and VM 1 has to be on the same host.
@@ -39,9 +39,9 @@ func TestVMGoesWhereItsGroupFits(t *testing.T) {
 		if c.isN3Starting {
 			s.add("BOOT", n3)
 		}
-		s.hosts[n2].Free, s.hosts[n3].Free = c.roomOnN2, large
+		s.Hosts[n2].Free, s.Hosts[n3].Free = c.roomOnN2, large
 		group := oned.Rules{With: []int{first, second}}
-		s.rules = map[int]oned.Rules{first: group, second: group}
+		s.Rules = map[int]oned.Rules{first: group, second: group}
 		if got := targetOf(s.planned(4)[first]); got != c.want {
 			t.Errorf("%s: it goes to %q, want %s", name, got, c.want)
 		}
@@ -66,8 +66,8 @@ func TestRulesOfAGroupDecideTheHost(t *testing.T) {
 		s.VMs = append(s.VMs,
 			oned.VM{ID: 1, State: oned.StateActive, HostID: n2}, oned.VM{ID: 2, State: oned.StateActive, HostID: n3},
 			oned.VM{ID: 3, State: oned.StatePoweroff, HostID: n1}, oned.VM{ID: 4, State: oned.StatePending, HostID: n3})
-		s.hosts[n1].VMs, s.hosts[n2].VMs = []int{3}, []int{vm}
-		s.rules = map[int]oned.Rules{vm: c.rules}
+		s.Hosts[n1].VMs, s.Hosts[n2].VMs = []int{3}, []int{vm}
+		s.Rules = map[int]oned.Rules{vm: c.rules}
 		if got := targetOf(s.planned(4)[vm]); got != c.want {
 			t.Errorf("%s: it goes to %q, want %s", name, got, c.want)
 		}
@@ -77,22 +77,22 @@ func TestRulesOfAGroupDecideTheHost(t *testing.T) {
 // n2 is the only host with room, and may have one start at a time.
 func TestOnlyStartsThatAreUnderWayCountAgainstTheLimit(t *testing.T) {
 	for name, c := range map[string]struct {
-		other decision // about another VM of n2
+		other Decision // about another VM of n2
 		want  vmstate.Command
 	}{
-		"it is booting":            {decision{}, vmstate.None},
-		"it is resumed first":      {decision{command: vmstate.Resume}, vmstate.None},
-		"it runs again":            {decision{outcome: runsAgain}, vmstate.Migrate},
-		"its operation is aborted": {decision{command: vmstate.Fail}, vmstate.Migrate},
-		"it is about to leave":     {decision{moves: true}, vmstate.Migrate},
-		"its host was not queried": {decision{needsHosts: true}, vmstate.Migrate},
+		"it is booting":            {Decision{}, vmstate.None},
+		"it is resumed first":      {Decision{Command: vmstate.Resume}, vmstate.None},
+		"it runs again":            {Decision{Outcome: RunsAgain}, vmstate.Migrate},
+		"its operation is aborted": {Decision{Command: vmstate.Fail}, vmstate.Migrate},
+		"it is about to leave":     {Decision{Moves: true}, vmstate.Migrate},
+		"its host was not queried": {Decision{NeedsHosts: true}, vmstate.Migrate},
 	} {
 		s := newSurvey()
-		s.hosts[n3].Free.Memory = 0
+		s.Hosts[n3].Free.Memory = 0
 		other, vm := s.add("BOOT", n2), s.add("UNKNOWN", n1)
-		p := plan{other: c.other, vm: {moves: true, command: vmstate.Migrate}}
-		s.place(p, map[int]*vmRecord{other: {}, vm: {}}, 1)
-		if p[vm].command != c.want || targetOf(p[vm]) != "n2" {
+		p := Plan{other: c.other, vm: {Moves: true, Command: vmstate.Migrate}}
+		s.Place(p, map[int]*Record{other: {}, vm: {}}, 1)
+		if p[vm].Command != c.want || targetOf(p[vm]) != "n2" {
 			t.Errorf("%s: %+v", name, p[vm])
 		}
 	}
@@ -101,11 +101,11 @@ func TestOnlyStartsThatAreUnderWayCountAgainstTheLimit(t *testing.T) {
 func TestReturningHostHidesOnlyTheLackOfHosts(t *testing.T) {
 	for state, want := range map[oned.HostState]opennebula.WaitsFor{oned.HostInit: "", oned.HostMonitored: opennebula.ForCapacity} {
 		s := newSurvey()
-		s.hostIsReturning = true
-		s.hosts[n2].State = oned.HostInit
-		s.hosts[n3].State, s.hosts[n3].Free.Memory = state, 0
+		s.HostIsReturning = true
+		s.Hosts[n2].State = oned.HostInit
+		s.Hosts[n3].State, s.Hosts[n3].Free.Memory = state, 0
 		vm := s.add("RUNNING", n1)
-		if got := s.planned(4)[vm]; got.waitsFor != want || got.command != vmstate.ReportLost {
+		if got := s.planned(4)[vm]; got.WaitsFor != want || got.Command != vmstate.ReportLost {
 			t.Errorf("n3 is %s: %+v", state, got)
 		}
 	}
@@ -115,9 +115,9 @@ func TestReturningHostHidesOnlyTheLackOfHosts(t *testing.T) {
 func TestReasonIsThatOfTheHostThatFitsBest(t *testing.T) {
 	s := newSurvey()
 	vm := s.add("UNKNOWN", n1)
-	s.hosts[n2].Free.Memory = 0
-	s.hosts[n3].State = oned.HostError
-	if got := s.planned(4)[vm]; got.waitsFor != opennebula.ForCapacity {
+	s.Hosts[n2].Free.Memory = 0
+	s.Hosts[n3].State = oned.HostError
+	if got := s.planned(4)[vm]; got.WaitsFor != opennebula.ForCapacity {
 		t.Errorf("%+v", got)
 	}
 }

@@ -1,4 +1,4 @@
-package restart
+package decide
 
 import (
 	"cmp"
@@ -12,11 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
-// plan contains the decision about each VM.
-type plan map[int]decision
-
-// inOrder returns the VMs of the plan, those with the highest priority first.
-func (s *inventory) inOrder(p plan) []int {
+// InOrder returns the VMs of the plan, those with the highest priority first.
+func (s *Inventory) InOrder(p Plan) []int {
 	return slices.SortedFunc(maps.Keys(p), func(a, b int) int {
 		return cmp.Or(cmp.Compare(s.Details[b].Needs.Priority, s.Details[a].Needs.Priority), cmp.Compare(a, b))
 	})
@@ -24,19 +21,17 @@ func (s *inventory) inOrder(p plan) []int {
 
 // placer chooses hosts as OpenNebula's scheduler would, because a migration does not check the scheduler's rules.
 type placer struct {
-	*inventory
-	plan    plan
-	records map[int]*vmRecord
+	*Inventory
+	plan    Plan
+	records Records
 	offers  map[int]*oned.Offer // of the hosts that can take VMs, with the VMs that this pass has given them
 	where   map[int]int         // host of each VM that counts for the rules of VM groups
 	given   map[int]int         // number of VMs that start on each host, or are to
-	ranks   map[int]int         // of the highest objection, for each VM without a target
-	results requirementResults
 }
 
-// requirementResults caches whether hosts meet requirements, because most VMs have the same ones. It is valid for one
+// RequirementResults caches whether hosts meet requirements, because most VMs have the same ones. It is valid for one
 // inventory.
-type requirementResults map[requirementKey]requirementResult
+type RequirementResults map[requirementKey]requirementResult
 
 type requirementKey struct {
 	host        int
@@ -52,58 +47,51 @@ type requirementResult struct {
 const maxResults = 50_000
 
 // meets returns offer.Meets(requirement).
-func (results requirementResults) meets(offer *oned.Offer, requirement string) (bool, error) {
+func (results RequirementResults) meets(offer *oned.Offer, requirement string) (bool, error) {
 	key := requirementKey{offer.ID, requirement}
 	if result, isCached := results[key]; isCached {
 		return result.met, result.err
 	}
 	met, err := offer.Meets(requirement)
-	if len(results) < maxResults && !oned.MayDependOnVMs(requirement) {
+	if results != nil && len(results) < maxResults && !oned.MayDependOnVMs(requirement) {
 		results[key] = requirementResult{met, err}
 	}
 	return met, err
 }
 
-// place assigns a host to each VM of the plan that needs one. A VM that can't start yet reserves its capacity against VMs
+// Place assigns a host to each VM of the plan that needs one. A VM that can't start yet reserves its capacity against VMs
 // with a lower priority. place also withdraws the commands that would exceed atOnce starts on one host. If atOnce is 0, the
 // limit follows from each host's size.
-func (s *inventory) place(p plan, records map[int]*vmRecord, atOnce int) {
-	s.placeWith(requirementResults{}, p, records, atOnce)
-}
-
-// placeWith is place with a cache that several plans share. It returns the rank of the highest objection for each VM
-// that has found no host.
-func (s *inventory) placeWith(results requirementResults, p plan, records map[int]*vmRecord, atOnce int) map[int]int {
-	placing := newPlacer(s, p, records, results)
+func (s *Inventory) Place(p Plan, known Records, atOnce int) {
+	placing := newPlacer(s, p, known)
 	starting := map[int]int{}
 	for vm, d := range p {
-		isBeingStarted := d.outcome == inProgress && d.command == vmstate.None && !d.moves && !d.needsHosts && !d.isWatched
+		isBeingStarted := d.Outcome == InProgress && d.Command == vmstate.None && !d.Moves && !d.NeedsHosts && !d.IsWatched
 		if isBeingStarted {
 			own := s.Details[vm].Last().HostID
 			starting[own]++
 			placing.given[own]++
 		}
 	}
-	for _, vm := range s.inOrder(p) {
+	for _, vm := range s.InOrder(p) {
 		d, destination := p[vm], s.Details[vm].Last().HostID
-		if d.moves {
+		if d.Moves {
 			d = placing.choose(vm, d)
 		}
-		if d.target != nil {
-			destination = d.target.ID
+		if d.Target != nil {
+			destination = d.Target.ID
 		}
 		if d.holdsTurn {
 			starting[destination]++
 		}
-		if d.command.Starts() {
+		if d.Command.Starts() {
 			starting[destination]++
-			if starting[destination] > cmp.Or(atOnce, s.host(destination).startsAtOnce()) {
-				d.command = vmstate.None
+			if starting[destination] > cmp.Or(atOnce, s.Host(destination).startsAtOnce()) {
+				d.Command = vmstate.None
 			}
 		}
 		p[vm] = d
 	}
-	return placing.ranks
 }
 
 // A host starts one VM at a time for every coresPerStart of its processor cores, because a start keeps about that many busy.
@@ -114,25 +102,25 @@ const (
 )
 
 // startsAtOnce returns how many VMs may start on the host at the same time, unless the cluster document sets a number.
-func (h *host) startsAtOnce() int {
+func (h *Host) startsAtOnce() int {
 	return min(max(h.Cores/coresPerStart, core.DefaultStartsPerHost), maxStartsAtOnce)
 }
 
-func newPlacer(s *inventory, p plan, records map[int]*vmRecord, results requirementResults) placer {
+func newPlacer(s *Inventory, p Plan, known Records) placer {
 	placing := placer{
-		inventory: s, plan: p, records: records, results: results,
-		offers: map[int]*oned.Offer{}, where: make(map[int]int, len(s.VMs)), given: map[int]int{}, ranks: map[int]int{},
+		Inventory: s, plan: p, records: known,
+		offers: map[int]*oned.Offer{}, where: make(map[int]int, len(s.VMs)), given: map[int]int{},
 	}
 	isOff := map[int]bool{}
-	for _, h := range s.hosts {
+	for _, h := range s.Hosts {
 		// A host is usable only if OpenNebula monitors it.
-		libvirtResponds := !s.asked || h.domains != nil
-		if h.isUp() && h.State == oned.HostMonitored && libvirtResponds {
+		libvirtResponds := !s.Asked || h.Domains != nil
+		if h.IsUp() && h.State == oned.HostMonitored && libvirtResponds {
 			offer := h.Offer
 			offer.VMs = slices.Clone(offer.VMs)
 			placing.offers[h.ID] = &offer
 		}
-		if h.isOff() {
+		if h.IsOff() {
 			isOff[h.ID] = true
 			continue
 		}
@@ -150,14 +138,14 @@ func newPlacer(s *inventory, p plan, records map[int]*vmRecord, results requirem
 }
 
 // choose returns the decision with a target, or with the reason why there is none.
-func (p placer) choose(vm int, d decision) decision {
-	var fitting []*host
+func (p placer) choose(vm int, d Decision) Decision {
+	var fitting []*Host
 	reason, rank := "no other host of its cluster is in use and responds", rankNone
 	details := p.Details[vm]
-	from := p.host(details.Last().HostID)
-	for _, h := range p.hosts {
-		hasFailedThere := d.otherwise != nil && p.records[vm].hasFailedOn(h, p.now)
-		if !h.isPeerOf(from) || hasFailedThere {
+	from := p.Host(details.Last().HostID)
+	for _, h := range p.Hosts {
+		hasFailedThere := d.otherwise != nil && p.records.of(vm, p.Now).hasFailedOn(h, p.Now)
+		if !h.IsPeerOf(from) || hasFailedThere {
 			continue
 		}
 		text, reached := p.objection(vm, &details, h)
@@ -171,23 +159,23 @@ func (p placer) choose(vm int, d decision) decision {
 		return *d.otherwise
 	}
 	if len(fitting) == 0 {
-		p.ranks[vm] = rank
-		if !p.hostIsReturning || rank != rankNone { // otherwise the wait is too short to report
-			d.outcome = waiting
-			d.waitsFor = waitsForRank(rank)
-			d.reason = reason
+		d.Kind = kindOfRank[rank]
+		if !p.HostIsReturning || rank != rankNone { // otherwise the wait is too short to report
+			d.Outcome = Waiting
+			d.WaitsFor = waitsForRank(rank)
+			d.Reason = reason
 		}
-		if d.command == vmstate.Migrate || d.command == vmstate.ReportRunning {
-			d.command = vmstate.None
+		if d.Command == vmstate.Migrate || d.Command == vmstate.ReportRunning {
+			d.Command = vmstate.None
 		}
 		return d
 	}
 	// The test of the login may be wrong, so it keeps no VM down.
-	if reached := slices.DeleteFunc(slices.Clone(fitting), func(h *host) bool { return h.noLogin }); len(reached) > 0 {
+	if reached := slices.DeleteFunc(slices.Clone(fitting), func(h *Host) bool { return h.NoLogin }); len(reached) > 0 {
 		fitting = reached
 	}
 	together := p.together(vm)
-	d.target = slices.MinFunc(fitting, func(a, b *host) int {
+	d.Target = slices.MinFunc(fitting, func(a, b *Host) int {
 		roomA, roomB := p.offers[a.ID].Free, p.offers[b.ID].Free
 		return cmp.Or(
 			cmp.Compare(lacks(roomA, together), lacks(roomB, together)),
@@ -195,13 +183,13 @@ func (p placer) choose(vm int, d decision) decision {
 			cmp.Compare(roomB.Memory, roomA.Memory),
 		)
 	})
-	offer, needs := p.offers[d.target.ID], p.Details[vm].Needs
+	offer, needs := p.offers[d.Target.ID], p.Details[vm].Needs
 	offer.Free.Memory -= needs.Memory
 	offer.Free.CPU -= needs.CPU
 	offer.NUMA, _ = offer.NUMA.Reserve(needs.Topology)
 	offer.VMs = append(offer.VMs, vm)
-	p.where[vm] = d.target.ID
-	p.given[d.target.ID]++
+	p.where[vm] = d.Target.ID
+	p.given[d.Target.ID]++
 	return d
 }
 
@@ -219,8 +207,8 @@ func waitsForRank(rank int) opennebula.WaitsFor {
 // together returns the size of the VM and of those that have to follow it to its new host.
 func (p placer) together(vm int) oned.Size {
 	size := p.Details[vm].Needs.Size
-	for _, other := range slices.Compact(slices.Sorted(slices.Values(p.rules[vm].With))) {
-		if _, placed := p.where[other]; other != vm && !placed && p.plan[other].moves {
+	for _, other := range slices.Compact(slices.Sorted(slices.Values(p.Rules[vm].With))) {
+		if _, placed := p.where[other]; other != vm && !placed && p.plan[other].Moves {
 			size.Memory += p.Details[other].Needs.Memory
 			size.CPU += p.Details[other].Needs.CPU
 		}
@@ -246,48 +234,57 @@ const (
 	rankRefused
 )
 
-// isPeerOf reports whether the host is another one with the same cluster and hypervisor.
-func (h *host) isPeerOf(other *host) bool {
+var kindOfRank = map[int]opennebula.ReasonKind{
+	rankNone:         opennebula.ReasonNoOtherHost,
+	rankRequirements: opennebula.ReasonRequirements,
+	rankNetwork:      opennebula.ReasonNetwork,
+	rankRules:        opennebula.ReasonVMGroup,
+	rankCapacity:     opennebula.ReasonCapacity,
+	rankRefused:      opennebula.ReasonOperator,
+}
+
+// IsPeerOf reports whether the host is another one with the same cluster and hypervisor.
+func (h *Host) IsPeerOf(other *Host) bool {
 	return h.ID != other.ID && h.Cluster == other.Cluster && h.Driver == other.Driver
 }
 
 // objection returns why the VM can't start on a peer of its host, or "".
-func (p placer) objection(vm int, d *oned.Details, h *host) (text string, rank int) {
+func (p placer) objection(vm int, d *oned.Details, h *Host) (text string, rank int) {
 	offer := p.offers[h.ID]
 	if offer == nil {
 		return "it is not in use", rankNone
 	}
 	for _, requirement := range d.Needs.Requirements {
-		switch met, err := p.results.meets(offer, requirement); {
+		switch met, err := p.Requirements.meets(offer, requirement); {
 		case err != nil:
-			return fmt.Sprintf("keepone can't evaluate its requirement %s: %s", core.Truncate(requirement, maxReason/2), core.Truncate(err.Error(), maxReason/2)), rankRequirements
+			return fmt.Sprintf("keepone can't evaluate its requirement %s: %s", core.Truncate(requirement, MaxReason/2), core.Truncate(err.Error(), MaxReason/2)), rankRequirements
 		case !met:
-			return "no other host meets its requirement " + core.Truncate(requirement, maxReason), rankRequirements
+			return "no other host meets its requirement " + core.Truncate(requirement, MaxReason), rankRequirements
 		}
 	}
-	if link := p.missingLinks.For(d.Needs, h.ID); link != "" {
+	if link := p.MissingLinks.For(d.Needs, h.ID); link != "" {
 		return "no host that it may use has the network interface " + link, rankNetwork
 	}
 	if !p.groupAllows(vm, h.ID) {
 		return "its VM group allows no other host", rankRules
 	}
 	_, lackInNUMA := offer.NUMA.Reserve(d.Needs.Topology)
-	switch refused := p.records[vm].refusedHosts[h.ID]; {
+	switch refused := p.records.of(vm, p.Now).RefusedHosts[h.ID]; {
 	case offer.Free.Memory < d.Needs.Memory:
 		return "no host that it may use has enough free memory", rankCapacity
 	case offer.Free.CPU < d.Needs.CPU:
 		return "no host that it may use has enough free CPU", rankCapacity
 	case lackInNUMA != "":
 		return "no host that it may use has enough free " + lackInNUMA, rankCapacity
-	case refused.isRecent(p.now):
-		return refused.text, rankRefused
+	case refused.isRecent(p.Now):
+		return refused.Text, rankRefused
 	}
 	return "", rankNone
 }
 
 // groupAllows reports whether the rules of the VM's group allow the host.
 func (p placer) groupAllows(vm, host int) bool {
-	rules := p.rules[vm]
+	rules := p.Rules[vm]
 	placed := func(other int) bool { _, is := p.where[other]; return is && other != vm }
 	there := func(other int) bool { return placed(other) && p.where[other] == host }
 	switch {

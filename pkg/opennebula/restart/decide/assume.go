@@ -1,0 +1,108 @@
+package decide
+
+import (
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
+)
+
+// SimulateLoss returns the decisions about the active VMs of a host: once if it were proven off, and once for a storage fence.
+// The second case moves fewer VMs, so their targets may differ.
+func (s *Inventory) SimulateLoss(lost *Host) (poweredOff, cutOff Plan) {
+	var vms []Wanted
+	var ids []int
+	for _, vm := range s.VMs {
+		if vm.HostID == lost.ID && vm.State == oned.StateActive {
+			vms = append(vms, Wanted{VM: vm.ID, Cause: HostLost})
+			ids = append(ids, vm.ID)
+		}
+	}
+	poweredOff = s.decideWithout(lost, lost.Machine.AssumeOff(), vms)
+	if !slices.ContainsFunc(ids, func(vm int) bool { return s.UncutWrites(vm, lost) != "" }) {
+		return poweredOff, poweredOff
+	}
+	cutOff = s.decideWithout(lost, lost.Machine.AssumeCutOff(ids), vms)
+	for vm, d := range cutOff {
+		switch {
+		case d.Outcome != Waiting:
+		case poweredOff[vm].Outcome == Waiting && !poweredOff[vm].Moves, poweredOff[vm].Outcome == LeftOff: // a PDU would not help
+			cutOff[vm] = poweredOff[vm]
+		case d.Kind == opennebula.ReasonOutsideCeph:
+			d.Reason = s.UncutWrites(vm, lost) + ", so only a switched PDU protects it from a pulled plug"
+			cutOff[vm] = d
+		}
+	}
+	return poweredOff, cutOff
+}
+
+// decideWithout returns the decisions about some VMs if the machine of a host were in another state.
+func (s *Inventory) decideWithout(lost *Host, machine hoststate.Machine, vms []Wanted) Plan {
+	trial := *s
+	trial.Hosts = slices.Clone(s.Hosts)
+	trial.Hosts[slices.Index(s.Hosts, lost)] = &Host{Offer: lost.Offer, Machine: machine}
+	p, _ := Next(&trial, vms, nil)
+	for vm, d := range p {
+		if d.Kind == opennebula.ReasonNoOtherHost && s.hasUnmonitoredPeer(lost) {
+			p[vm] = WaitFor(opennebula.ForHost, "OpenNebula does not monitor the other hosts of its cluster").because(opennebula.ReasonUnmonitored)
+		}
+	}
+	return p
+}
+
+// hasUnmonitoredPeer reports whether an enabled host could take VMs of the lost one if OpenNebula monitored it.
+func (s *Inventory) hasUnmonitoredPeer(lost *Host) bool {
+	for _, h := range s.Hosts {
+		isUnmonitored := h.State.Failed() || h.State == oned.HostInit
+		mayBeUp := h.Machine.Name == "" || h.IsUp()
+		if h.IsPeerOf(lost) && isUnmonitored && mayBeUp {
+			return true
+		}
+	}
+	return false
+}
+
+// AssumingOff returns a copy of the inventory in which some hosts are proven off, and each host that is up has responded that
+// it runs none of their VMs.
+func (s *Inventory) AssumingOff(hosts []int) *Inventory {
+	trial := *s
+	trial.Asked = true
+	trial.Order = nil
+	trial.Hosts = nil
+	for _, original := range s.Hosts {
+		h := *original
+		h.Response = Response{}
+		if slices.Contains(hosts, h.ID) {
+			h.Machine = h.Machine.AssumeOff()
+		} else if h.IsUp() {
+			h.Response = Response{AskedAt: s.Now, Domains: map[int]bool{}}
+		}
+		trial.Hosts = append(trial.Hosts, &h)
+	}
+	return &trial
+}
+
+// CountStarts returns how many of the VMs would run again.
+func (s *Inventory) CountStarts(vms []int) int {
+	var list []Wanted
+	for _, vm := range opennebula.SortedSet(vms) {
+		details, exists := s.Details[vm]
+		switch {
+		case !exists, details.Needs.NoRestart:
+		case s.Stopped.Has(vm) && s.Stopped.Due != 0:
+			list = append(list, Wanted{VM: vm, Cause: ShutDown})
+		default:
+			list = append(list, Wanted{VM: vm, Cause: HostLost})
+		}
+	}
+	p, _ := Next(s, list, nil)
+	count := 0
+	for _, decided := range p {
+		if decided.Outcome == InProgress || decided.Command == vmstate.Recreate {
+			count++
+		}
+	}
+	return count
+}

@@ -1,0 +1,55 @@
+package decide
+
+import (
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
+)
+
+// IsHit reports whether a VM has stopped with the loss of its host, or was being migrated from there. heard is the
+// host's last heartbeat.
+func (s *Inventory) IsHit(vm int, d oned.Details, lost *Host, heard core.Time) bool {
+	phase := vmstate.Of(d).Phase
+	placement := d.Last()
+	down := s.Wall(lost.Machine.Down)
+	switch {
+	case phase == vmstate.Migrating && vmstate.Previous(d).HostID == lost.ID:
+		placement = vmstate.Previous(d)
+	case placement.HostID != lost.ID, phase == vmstate.Resting:
+		return false
+	case phase == vmstate.PoweredOff && HadStorageFence(lost.Machine, heard) && hasFailedToResume(d):
+		wasInFlight := placement.Run.After(s.EarliestWall(heard).Add(-resumeTime)) && placement.Run.Before(down)
+		return wasInFlight && placement.Run.After(s.Turned)
+	case phase == vmstate.PoweredOff:
+		// An earlier state of the database says nothing about a later loss.
+		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.EarliestWall(heard), down) && placement.RunEnd.After(s.Turned)
+	}
+	if lost.IsOff() {
+		return true
+	}
+	// The host has booted. A VM that runs there, or that was started since, was not hit.
+	return lost.lacks(vm) && vmstate.RunsSince(d, placement).Before(down)
+}
+
+// HadStorageFence reports whether a machine was cut off from Ceph during a loss. heard is its last heartbeat before it.
+func HadStorageFence(m hoststate.Machine, heard core.Time) bool {
+	return m.Proof == core.ProofStorage || m.WasCutOffAfter(heard)
+}
+
+// resumeTime is how long before a host's last heartbeat a start may have begun that its storage fence has broken.
+const resumeTime = 30 * time.Second
+
+// NoAction is the action of a placement that no operation has closed.
+const NoAction oned.Action = 0
+
+// hasFailedToResume reports whether a VM is powered off because its start has failed, which OpenNebula does not record as an
+// action. A start fails if it continues on a host that is back and still cut off.
+func hasFailedToResume(d oned.Details) bool {
+	// After any other action, the last placement may belong to an operation on a VM that is off.
+	beforeStart := []oned.Action{NoAction, oned.ActionPoweroff, oned.ActionPoweroffHard, oned.ActionMonitor}
+	return d.Last().Action == NoAction && slices.Contains(beforeStart, vmstate.Previous(d).Action)
+}
