@@ -54,7 +54,7 @@ lab=(
 packaging=(debhelper lintian apt-utils gpg) # the package, its checks, and its repository
 guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra qemu-system-x86 qemu-utils ovmf)
 [ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
-frontend=("${guests[@]}" ceph-mgr ruby ruby-sqlite3 ruby-rexml sudo openssh-client rsync iptables ipset pciutils jq libxml2-utils binutils)
+frontend=("${guests[@]}" ceph-mgr ruby ruby-sqlite3 sudo openssh-client rsync iptables ipset pciutils jq libxml2-utils binutils)
 browser=(chromium curl ca-certificates) # curl downloads the accessibility check
 rest=(prometheus tgt)                   # promtool tests the alert rules, and tgt is an iSCSI target
 

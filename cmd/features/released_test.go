@@ -26,6 +26,7 @@ var outputs = map[string]any{
 	"explain": report.Explanation{}, "history --summary": availability.Summary{}, "power status": plan.PowerReport{},
 	"roll status": plan.RollReport{}, "vm list": opennebula.VMList{}, "host list": opennebula.HostList{},
 	"history --incidents": notify.IncidentList{}, "assess": assess.Report{},
+	"vm show": opennebula.VMReport{}, "vm start": opennebula.VMResults{}, "vm return": opennebula.VMResults{},
 }
 
 // TestReleasedFields keeps the JSON fields of the released versions, with their types.

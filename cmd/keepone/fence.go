@@ -31,9 +31,10 @@ func fenceCommand(c *console.Console) *cobra.Command {
 		Use:   "confirm NODE",
 		Short: "Confirm that an unreachable node is powered off",
 		Long: "Use it when a failover is stuck because neither the node's BMC nor the storage can prove that the node is fenced. " +
-			"keepone then starts the node's services elsewhere.\n\n" +
+			"keepone then starts the node's services and VMs elsewhere. NODE may also be a standalone host with a guard.\n\n" +
 			"Go to the machine and pull its power cords first. If the node is still running, data may be lost.",
-		Example: "keepone fence confirm n1",
+		Annotations: map[string]string{acceptsHosts: "yes"},
+		Example:     "keepone fence confirm n1",
 	}, "You confirm that you have seen that %[1]s is powered off. If it still runs, data may be lost. Your name is recorded in the history.")
 	cmd.AddCommand(confirm, fenceListCommand(c), fenceShowCommand(c), fenceCheckCommand(c), acceptCertificateCommand(c))
 	return cmd

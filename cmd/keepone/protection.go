@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-func vmCommand(c *console.Console) *cobra.Command {
+func vmListCommand(c *console.Console) *cobra.Command {
 	var service string
 	var unprotected bool
 	list := reportCommand(c, &cobra.Command{
@@ -39,7 +39,7 @@ func vmCommand(c *console.Console) *cobra.Command {
 	})
 	list.Flags().BoolVar(&unprotected, "unprotected", false, "only show running VMs that lack full protection")
 	list.Flags().StringVar(&service, "service", "", "only show the VMs of this `service`")
-	return commandGroup("vm", "Show which VMs are protected against a host failure", "keepone vm list", list)
+	return list
 }
 
 func hostListCommand(c *console.Console) *cobra.Command {

@@ -195,7 +195,8 @@ func (n *nextState) fenceForProof(c AddProof) (Fence, error) {
 		}
 		return f, n.checkProof(f, c.Proof)
 	}
-	if _, ok := n.Nodes[c.Node]; !ok {
+	isConfirmedHost := c.Proof.Kind == ProofHuman && n.fencesHost(Request{Kind: RequestFenceConfirm, Node: c.Node})
+	if _, ok := n.Nodes[c.Node]; !ok && !isConfirmedHost {
 		return Fence{}, fmt.Errorf("node %q: %w", c.Node, ErrUnknown)
 	}
 	if c.Proof.BootID == "" || c.Proof.Kind.Scope() != ScopeNode {

@@ -186,7 +186,8 @@ func (b BootID) isStandaloneHost() bool { return strings.HasPrefix(string(b), ho
 
 // fencesHost reports whether the request is to fence a standalone host. Pacemaker fences only members.
 func (s *State) fencesHost(r Request) bool {
-	byOperator := r.Kind == RequestFence && !r.byManager()
+	isConfirmation := r.Kind == RequestFenceConfirm && s.Level >= LevelSafeDefaults
+	byOperator := isConfirmation || (r.Kind == RequestFence && !r.byManager())
 	return (byOperator || r.Kind == RequestHostFence) && s.Spec.Host(r.Node) != nil
 }
 

@@ -69,8 +69,25 @@ func isAnotherBMC(old, next *BMCSpec) bool {
 // checkNotHeard returns an error if an operator confirms that a node is off while the leader hears
 // it. State may have it as fenced, because its BMC reported off.
 func (s *State) checkNotHeard(node NodeName, v View) error {
+	if s.Spec.Host(node) != nil {
+		return s.checkHostNotHeard(node, v)
+	}
 	if v.Nodes[node].isOnlineWith(s.Nodes[node].BootID) && s.Nodes[node].State != NodeOnline {
 		return fmt.Errorf("node %q is online, not off: %w", node, ErrRefused)
+	}
+	return nil
+}
+
+// checkHostNotHeard returns an error unless a standalone host can be confirmed as off (I3). keepone can't notice that a host
+// without a guard is switched on again, so only its BMC counts for it.
+func (s *State) checkHostNotHeard(host NodeName, v View) error {
+	switch {
+	case s.Level < LevelSafeDefaults:
+		return ErrLevel
+	case !s.HasGuard(host):
+		return fmt.Errorf("host %q has no guard, so only its fence devices can prove it off: %w", host, ErrRefused)
+	case v.Hosts[host].Live != LiveDown:
+		return fmt.Errorf("host %q sends heartbeats, or did until a moment ago: %w", host, ErrRefused)
 	}
 	return nil
 }

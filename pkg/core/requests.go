@@ -269,6 +269,10 @@ func (s *State) acceptsClientScope() bool {
 // is online or was until a moment ago, because the confirmation would be wrong (I3). If the node
 // has booted again, it confirms that its earlier boots are gone.
 func (n *nextState) confirmFence(r Request) (string, error) {
+	done := fmt.Sprintf("%s counts as off, confirmed by %s", r.Node, r.By)
+	if n.fencesHost(r) { // the leader has refused the request if the host sends heartbeats
+		return done, AddProof{Node: r.Node, Proof: r.confirmation(r.BootID)}.apply(n)
+	}
 	node := n.Nodes[r.Node]
 	boots := map[BootID]bool{}
 	for _, svc := range n.Services {
@@ -288,12 +292,16 @@ func (n *nextState) confirmFence(r Request) (string, error) {
 		if boot == "" {
 			continue
 		}
-		proof := Proof{Kind: ProofHuman, BootID: boot, By: r.By, Reading: "an operator confirmed that " + string(r.Node) + " is off"}
-		if err := (AddProof{Node: r.Node, LastHeartbeat: node.LastHeartbeat, Proof: proof}).apply(n); err != nil {
+		if err := (AddProof{Node: r.Node, LastHeartbeat: node.LastHeartbeat, Proof: r.confirmation(boot)}).apply(n); err != nil {
 			return "", err
 		}
 	}
-	return fmt.Sprintf("%s counts as off, confirmed by %s", r.Node, r.By), nil
+	return done, nil
+}
+
+// confirmation returns the proof of a RequestFenceConfirm for a boot.
+func (r Request) confirmation(boot BootID) Proof {
+	return Proof{Kind: ProofHuman, BootID: boot, By: r.By, Reading: "an operator confirmed that " + string(r.Node) + " is off"}
 }
 
 // AnswerRequest closes a request, or updates the answer of an open one.

@@ -31,6 +31,8 @@ type Crash struct {
 	At      time.Time // by the clock of the machine. It identifies the crash
 	Name    string    `json:",omitempty"`
 	Noticed core.Time `json:",omitempty"`
+	// LacksMemory means that the kernel has killed the process, because the host had no memory left.
+	LacksMemory bool `json:",omitempty"`
 	// Restarted means that keepone has decided to start the VM.
 	Restarted bool `json:",omitempty"`
 }
@@ -85,14 +87,15 @@ func (c Crashed) finding(service core.ServiceName, now core.Time) status.Finding
 		f.Steps = []string{"wait: keepone is restarting " + itOrThem(count)}
 		return f
 	}
-	f.Steps = []string{
-		CrashAdvice(c.Down[0]),
-		fmt.Sprintf("`onevm show %d` shows its state. If it is to stay off, set KEEPONE_RESTART = no in its template", c.Down[0].VM),
-	}
+	f.Steps = append([]string{CrashAdvice(c.Down[0])}, requestAdvice(c.Waits)...)
+	f.Steps = append(f.Steps, fmt.Sprintf("`onevm show %d` shows its state. If it is to stay off, set KEEPONE_RESTART = no in its template", c.Down[0].VM))
 	return f
 }
 
 // CrashAdvice says where to find the cause of a crash.
 func CrashAdvice(crash Crash) string {
+	if crash.LacksMemory {
+		return fmt.Sprintf("on %s, `journalctl -k` shows what has used the memory. RESERVED_MEM of a host keeps VMs from using all of it", crash.Machine)
+	}
 	return fmt.Sprintf("on %s, /var/log/libvirt/qemu/one-%d.log and `journalctl -k` show the cause, such as a lack of memory", crash.Machine, crash.VM)
 }

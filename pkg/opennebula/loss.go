@@ -95,7 +95,7 @@ type Loss struct {
 	Return ReturnStep `json:",omitempty"`
 	// Obstacle is why nothing can be done about the machine as a whole, and Advice what an operator can do.
 	Obstacle, Advice string `json:",omitempty"`
-	// NeedsConfirmation means that the machine is a node, and that `keepone fence confirm` removes the Obstacle.
+	// NeedsConfirmation means that `keepone fence confirm` removes the Obstacle.
 	NeedsConfirmation bool `json:",omitempty"`
 	// Uncut is why the locks of its clients were left in Ceph.
 	Uncut string `json:",omitempty"`
@@ -160,6 +160,8 @@ type Wait struct {
 	Reason string   `json:"reason"` // why they can't start now
 	VMs    []int    `json:"vms"`    // their IDs
 	Names  []string `json:"names"`  // of the first five
+	// `keepone vm start` starts them
+	NeedsRequest bool `json:"needsRequest,omitempty"`
 }
 
 // WaitsFor is the condition that the VMs of a Wait are waiting for.

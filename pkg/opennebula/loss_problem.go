@@ -3,6 +3,7 @@ package opennebula
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
@@ -154,11 +155,8 @@ func (h LostHost) waitAdvice() []string {
 	powerOn := status.WithPowerOn("power "+h.Name+" on", h.Name, h.canPowerOn)
 	switch {
 	case h.waitsFor(ForProof): // its devices do not respond, so keepone can't power it on
-		byHand := "`onevm resched` for " + them
-		if h.isNode {
-			byHand = fmt.Sprintf("`keepone fence confirm %s`", h.Name)
-		}
-		steps = append(steps, fmt.Sprintf("power %s on, or make sure that it is off and run %s. A switched PDU as a second fence device would protect such VMs", h.Name, byHand))
+		steps = append(steps, fmt.Sprintf("power %s on, or make sure that it is off and run `keepone fence confirm %[1]s`. "+
+			"A switched PDU as a second fence device would protect such VMs", h.Name))
 	case h.waitsFor(ForHost) && h.waitsFor(ForCapacity):
 		steps = append(steps, powerOn+". keepone then starts them", "If that is not possible, make room on another host for the VMs that lack capacity")
 	case h.waitsFor(ForHost):
@@ -167,14 +165,32 @@ func (h LostHost) waitAdvice() []string {
 		steps = append(steps, fmt.Sprintf("make room on another host, or %s. keepone then starts %s", powerOn, them))
 	}
 	needsOperator := func(w Wait) bool {
-		return !slices.Contains([]WaitsFor{ForProof, ForHost, ForCapacity, ForOrder}, w.For)
+		return !w.NeedsRequest && !slices.Contains([]WaitsFor{ForProof, ForHost, ForCapacity, ForOrder}, w.For)
 	}
+	steps = append(steps, requestAdvice(h.Waits)...)
 	if at := slices.IndexFunc(h.Waits, needsOperator); at >= 0 {
 		// A start by hand can be the very thing that destroys a disk, so this advises none.
 		steps = append(steps, fmt.Sprintf("`keepone opennebula reconcile %s` says what to check before the VM is started, and `onevm show %d` shows details. "+
 			"If it is to stay off, set KEEPONE_RESTART = no in its template", h.Service, h.Waits[at].VMs[0]))
 	}
 	return steps
+}
+
+// requestAdvice returns the step for the VMs that wait only because keepone is cautious, if there are any.
+func requestAdvice(waits []Wait) []string {
+	const most = 5
+	var ids []string
+	for _, w := range waits {
+		for _, vm := range w.VMs {
+			if w.NeedsRequest && len(ids) < most {
+				ids = append(ids, strconv.Itoa(vm))
+			}
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("`keepone vm show %s` shows the last restarts. If you accept the risk, run `keepone vm start %s`", ids[0], strings.Join(ids, " "))}
 }
 
 func itOrThem(count int) string { return phrase.Plural(count, "it", "them") }

@@ -7,7 +7,7 @@ import (
 )
 
 // This file contains the types that say whether each VM would restart after the loss of its host. Package
-// Package protection computes them, and docs/vm-rules.md explains them.
+// protection computes them, and docs/vm-rules.md explains them.
 
 // MethodProtection returns the protection of all VMs and hosts: ProtectionRequest → []ProtectionReport.
 const MethodProtection = "opennebula-protection"
@@ -150,6 +150,8 @@ const (
 	ReasonUEFI             ReasonKind = "uefi-variables"
 	ReasonOutsideCeph      ReasonKind = "outside-ceph"
 	ReasonOperator         ReasonKind = "needs-operator"
+	ReasonSuspect          ReasonKind = "suspect"
+	ReasonJustRestarted    ReasonKind = "just-restarted"
 )
 
 // The reasons in the other hosts.

@@ -66,7 +66,7 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 		needs, handle = RoleView, requests.Typed(s.webProtection)
 	case api.MethodRequest:
 		handle = requests.Typed(s.webRequest)
-	case api.MethodPowerOn:
+	case api.MethodPowerOn, opennebula.MethodStartVMs, opennebula.MethodReturnVMs:
 		handle = serve
 	case api.MethodMute:
 		handle = requests.Typed(s.Mute)

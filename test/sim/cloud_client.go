@@ -91,6 +91,14 @@ func (o onedOf) GroupRules(ctx context.Context) (map[int]oned.Rules, error) {
 	return nil, o.run(ctx, func() {})
 }
 
+func (o onedOf) Tenants(ctx context.Context) (map[int]oned.Tenant, error) {
+	return nil, o.run(ctx, func() {})
+}
+
+func (o onedOf) Replicas(ctx context.Context) (map[int][]int, error) {
+	return nil, o.run(ctx, func() {})
+}
+
 func (o onedOf) SetHost(ctx context.Context, host int, status oned.HostStatus) error {
 	return o.run(ctx, func() { o.c.db.SetHost(o.c.db.Host(host), status) })
 }

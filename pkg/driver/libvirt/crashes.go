@@ -25,6 +25,8 @@ type Crash struct {
 	VM    int
 	At    time.Time // by the clock of the host
 	Since Sequel
+	// LacksMemory means that the kernel has killed the process, because the host had no memory left.
+	LacksMemory bool `json:",omitempty"`
 }
 
 // Sequel is what has become of a VM on its host after a crash.
@@ -52,6 +54,7 @@ const (
 // CrashLog reads libvirt's logs on this machine, which needs root. Its zero value uses libvirt's directories.
 type CrashLog struct {
 	LogDir, StatusDir string
+	ReadKernelLog     func() KernelLog // nil reads that of this machine
 
 	mu      sync.Mutex
 	scanned time.Time
@@ -111,7 +114,7 @@ func (l *CrashLog) scan(now time.Time) error {
 			if err != nil {
 				return err
 			}
-			parsed = parsedLog{size: info.Size(), modified: info.ModTime(), crash: parseLog(vm, text)}
+			parsed = parsedLog{size: info.Size(), modified: info.ModTime(), crash: l.withCause(parseLog(vm, text), parsed.crash, now)}
 		}
 		logs[domain] = parsed
 		if now.Sub(parsed.crash.At) <= CrashValid {
@@ -121,6 +124,20 @@ func (l *CrashLog) scan(now time.Time) error {
 	slices.SortFunc(crashes, func(a, b Crash) int { return cmp.Compare(a.VM, b.VM) })
 	l.crashes, l.logs = crashes, logs
 	return nil
+}
+
+// withCause sets LacksMemory of a crash. known is the result for the previous version of its log.
+func (l *CrashLog) withCause(crash, known Crash, now time.Time) Crash {
+	switch {
+	case crash.At.IsZero():
+	case crash.At.Equal(known.At): // the kernel's log may have been overwritten since
+		crash.LacksMemory = known.LacksMemory
+	case l.ReadKernelLog != nil:
+		crash.LacksMemory = l.ReadKernelLog().showsOOMKill(crash, now)
+	default:
+		crash.LacksMemory = readKernelLog().showsOOMKill(crash, now)
+	}
+	return crash
 }
 
 func readTail(path string, size int64) (string, error) {

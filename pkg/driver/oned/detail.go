@@ -34,6 +34,11 @@ type Details struct {
 	// Ready means that its guest has reported READY = YES through OneGate, perhaps in an earlier boot.
 	Ready bool
 
+	// Tenant is the ID of its group, or NoTenant.
+	Tenant int
+	// IsReplica means that it belongs to a virtual router or to a service of OneFlow, see Client.Replicas.
+	IsReplica bool
+
 	Hotplug        Hotplug
 	SecurityGroups []int
 	// NeedsCopyBack means that the newest data of a persistent disk may be only in the VM's directory.
@@ -106,6 +111,8 @@ type vmDocument struct {
 	} `xml:"HISTORY_RECORDS>HISTORY"`
 	ID       int          `xml:"ID"`
 	Name     string       `xml:"NAME"`
+	Owner    int          `xml:"UID"`
+	Group    int          `xml:"GID"`
 	Created  int64        `xml:"STIME"`
 	DeployID string       `xml:"DEPLOY_ID"`
 	Template vmTemplate   `xml:"TEMPLATE"`
@@ -127,6 +134,8 @@ func (v vmDocument) details() Details {
 	d.HostFiles = d.TPM != "" || IsUEFI(d.Firmware)
 	d.Raw = rawOf(v.Template.Raw)
 	d.Lock = v.Lock
+	d.Tenant = tenantOf(v.Owner, v.Group)
+	d.IsReplica = v.Template.Router != "" || v.User.Service != ""
 	d.Hotplug = v.Template.hotplug()
 	d.SecurityGroups = v.Template.securityGroups()
 	d.NeedsCopyBack = slices.ContainsFunc(v.Template.Disks, vmDisk.needsCopyBack)

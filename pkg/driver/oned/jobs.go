@@ -89,6 +89,7 @@ type Flow struct {
 	State   FlowState
 	Changed time.Time // of the newest entry in its log
 	VMs     []int
+	Roles   [][]int // the VMs of each role
 }
 
 // FlowState is the state of a Flow.
@@ -153,9 +154,12 @@ func parseFlow(body string) (Flow, error) {
 		flow.Changed = unixTime(entry.At)
 	}
 	for _, role := range service.Roles {
+		var vms []int
 		for _, node := range role.Nodes {
-			flow.VMs = append(flow.VMs, node.VM)
+			vms = append(vms, node.VM)
 		}
+		flow.VMs = append(flow.VMs, vms...)
+		flow.Roles = append(flow.Roles, vms)
 	}
 	return flow, nil
 }

@@ -13,17 +13,3 @@ func (c *Client) MigrateLive(ctx context.Context, vm, host int) error {
 	_, err := c.call(ctx, "one.vm.migrate", xmlrpc.Int(vm), xmlrpc.Int(host), xmlrpc.Bool(live), xmlrpc.Bool(enforce), xmlrpc.Int(sameDatastore), xmlrpc.Int(save))
 	return err
 }
-
-// HostsOfVDCs returns, for each VDC, the IDs of the hosts that it lists one by one.
-func (c *Client) HostsOfVDCs(ctx context.Context) ([][]int, error) {
-	answer, err := c.call(ctx, "one.vdcpool.info")
-	if err != nil {
-		return nil, err
-	}
-	type vdc struct {
-		Hosts []int `xml:"HOSTS>HOST>HOST_ID"`
-	}
-	var all [][]int
-	err = parsePool(answer.Text(), "VDC_POOL", "VDC", func(v vdc) { all = append(all, v.Hosts) })
-	return all, err
-}

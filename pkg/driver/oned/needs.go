@@ -87,6 +87,7 @@ type vmTemplate struct {
 	Initrd       string       `xml:"OS>INITRD_DS"`
 	Topology     element      `xml:"TOPOLOGY"`
 	NUMANodes    []element    `xml:"NUMA_NODE"`
+	Router       string       `xml:"VROUTER_ID"`
 }
 
 // userTemplate contains the attributes that the owner of a VM can change.
@@ -95,6 +96,7 @@ type userTemplate struct {
 	Error        string          `xml:"ERROR"`
 	Requirements string          `xml:"SCHED_REQUIREMENTS"`
 	Ready        string          `xml:"READY"`
+	Service      string          `xml:"SERVICE_ID"`
 	Others       []userAttribute `xml:",any"`
 }
 

@@ -3,7 +3,6 @@ package oned
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -38,6 +37,16 @@ type Offer struct {
 
 	document      *element // the host as the scheduler sees it, for requirements with a path
 	monitoringErr error    // why the monitoring data is missing
+}
+
+// UnusedMemory returns the memory in KiB that no process of the host used when it was Heard. It is 0 if that is not known.
+func (o Offer) UnusedMemory() int64 {
+	for _, value := range o.Attributes["FREE_MEMORY"] {
+		if free, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err == nil {
+			return free
+		}
+	}
+	return 0
 }
 
 // monitoringTimeout is shorter than callTimeout because each restart of a VM waits for Offers, and few VMs
@@ -187,79 +196,4 @@ func (c *Client) Migrate(ctx context.Context, vm, host int) error {
 	const live, enforce, sameDatastore, poweroffHard = false, true, -1, 2
 	_, err := c.call(ctx, "one.vm.migrate", xmlrpc.Int(vm), xmlrpc.Int(host), xmlrpc.Bool(live), xmlrpc.Bool(enforce), xmlrpc.Int(sameDatastore), xmlrpc.Int(poweroffHard))
 	return err
-}
-
-// Rules are what a VM group demands of the host of one VM.
-type Rules struct {
-	With, Apart []int // other VMs
-	Only, Never []int // hosts. Without Only any host will do
-}
-
-// GroupRules returns the rules for each VM that is in a VM group.
-func (c *Client) GroupRules(ctx context.Context) (map[int]Rules, error) {
-	const all = -1
-	answer, err := c.call(ctx, "one.vmgrouppool.info", xmlrpc.Int(allOwners), xmlrpc.Int(all), xmlrpc.Int(all))
-	if err != nil {
-		return nil, err
-	}
-	return parseGroups(answer.Text())
-}
-
-type vmGroup struct {
-	Roles []struct {
-		Name   string `xml:"NAME"`
-		Policy string `xml:"POLICY"`
-		VMs    string `xml:"VMS"`
-		Only   string `xml:"HOST_AFFINED"`
-		Never  string `xml:"HOST_ANTI_AFFINED"`
-	} `xml:"ROLES>ROLE"`
-	With  []string `xml:"TEMPLATE>AFFINED"` // each has names of roles, with commas
-	Apart []string `xml:"TEMPLATE>ANTI_AFFINED"`
-}
-
-func parseGroups(payload string) (map[int]Rules, error) {
-	all := map[int]Rules{}
-	err := parsePool(payload, "VM_GROUP_POOL", "VM_GROUP", func(g vmGroup) {
-		for _, role := range g.Roles {
-			own := numbers(role.VMs)
-			r := Rules{With: g.related(g.With, role.Name), Apart: g.related(g.Apart, role.Name), Only: numbers(role.Only), Never: numbers(role.Never)}
-			policy := strings.ToUpper(strings.TrimSpace(role.Policy))
-			switch {
-			case policy == "ANTI_AFFINED":
-				r.Apart = append(r.Apart, own...)
-			case policy == "AFFINED", len(r.With) > 0:
-				r.With = append(r.With, own...)
-			}
-			for _, vm := range own { // the lists have the VM itself too, and all VMs of a role share them
-				all[vm] = r
-			}
-		}
-	})
-	return all, err
-}
-
-// related returns the VMs of the other roles that stand in a rule together with this one.
-func (g vmGroup) related(rules []string, role string) (vms []int) {
-	for _, rule := range rules {
-		names := strings.Split(rule, ",")
-		for i := range names {
-			names[i] = strings.TrimSpace(names[i])
-		}
-		for _, other := range g.Roles {
-			if other.Name != role && slices.Contains(names, role) && slices.Contains(names, other.Name) {
-				vms = append(vms, numbers(other.VMs)...)
-			}
-		}
-	}
-	return vms
-}
-
-// numbers returns the numbers of a list with commas.
-func numbers(list string) (all []int) {
-	for word := range strings.SplitSeq(list, ",") {
-		if n, err := strconv.Atoi(strings.TrimSpace(word)); err == nil {
-			all = append(all, n)
-		}
-	}
-	return all
 }

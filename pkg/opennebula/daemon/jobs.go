@@ -60,5 +60,6 @@ func NewJobs(daemon *access.Daemon, parts Parts) Jobs {
 // KeepReconciled repairs what failures and interrupted drains have left, until ctx is canceled.
 func (j Jobs) KeepReconciled(ctx context.Context) {
 	defer clock.Go(ctx, j.Drains.KeepHostsEnabled)()
+	defer clock.Go(ctx, j.Drains.KeepRulesRestored)()
 	j.Repairs.KeepReconciled(ctx)
 }

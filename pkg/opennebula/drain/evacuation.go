@@ -113,7 +113,8 @@ func (s *Server) moveVMs(ctx context.Context, c requests.Caller, ask opennebula.
 	}
 	var all opennebula.VMsMoved
 	for service := range frontEnds {
-		moved, err := s.moveVMsOf(ctx, c, vmOrder{Service: service, Node: ask.Node, For: ask.For, Except: ask.Except}, send)
+		order := vmOrder{Service: service, Node: ask.Node, For: ask.For, Except: ask.Except}
+		moved, err := askEachHolder[opennebula.VMsMoved](ctx, s, c, service, ask.For, workMoveVMs, order, send)
 		if err != nil {
 			return all, err
 		}
@@ -126,24 +127,24 @@ func (s *Server) moveVMs(ctx context.Context, c requests.Caller, ask opennebula.
 	return all, nil
 }
 
-// moveVMsOf follows the front-end if it fails over meanwhile: its next holder continues.
-func (s *Server) moveVMsOf(ctx context.Context, c requests.Caller, order vmOrder, send func(any) error) (opennebula.VMsMoved, error) {
+// askEachHolder runs work that migrates VMs on the holder of a front-end. If that fails over meanwhile, its next holder continues.
+func askEachHolder[Out any](ctx context.Context, s *Server, c requests.Caller, service core.ServiceName, timeout time.Duration, work string, order any, send func(any) error) (Out, error) {
 	progress := requests.NewProgress(ctx, send)
 	for began := clock.Now(ctx); ; {
-		holder := s.RunningFrontEnds()[order.Service]
-		err := error(rpc.Refuse("%s is not running: see `keepone status`", order.Service))
-		var moved opennebula.VMsMoved
+		holder := s.RunningFrontEnds()[service]
+		err := error(rpc.Refuse("%s is not running: see `keepone status`", service))
+		var moved Out
 		if holder == "" {
-			progress.Say(fmt.Sprintf("waiting until %s runs again: the migration continues then", order.Service))
+			progress.Say(fmt.Sprintf("waiting until %s runs again: the migration continues then", service))
 		} else {
-			moved, err = requests.AskCancellable[opennebula.VMsMoved](ctx, s.Server, c, holder, workMoveVMs, order, send)
+			moved, err = requests.AskCancellable[Out](ctx, s.Server, c, holder, work, order, send)
 		}
 		if err == nil || ctx.Err() != nil {
 			return moved, err
 		}
 		// Only a failover of the front-end is a reason to try again.
-		hasSameHolder := holder != "" && s.RunningFrontEnds()[order.Service] == holder
-		if hasSameHolder || clock.Since(ctx, began) > order.For {
+		hasSameHolder := holder != "" && s.RunningFrontEnds()[service] == holder
+		if hasSameHolder || clock.Since(ctx, began) > timeout {
 			return moved, err
 		}
 		if err := clock.Pause(ctx, vmsEvery); err != nil {
@@ -264,13 +265,14 @@ func (e *evacuation) follow(ctx context.Context, leaving []leavingVM, limit time
 	reached := began       // when the front-end last responded
 	var took time.Duration // duration of the last check
 	for round := 0; ; round++ {
+		e.noteDisplaced(ctx, leaving)
 		now := clock.Now(ctx)
 		// A call that continues an earlier one gets its own time, in case the operator has removed the obstacle.
 		stalled := now.Sub(e.progress) > stuckTimeout && now.Sub(began) > stuckTimeout
 		switch {
 		case len(leaving) == 0:
 			return opennebula.VMsMoved{Moved: all}, nil
-		case now.Sub(began) > limit, stalled, round > 0 && allLocked(leaving):
+		case now.Sub(began) > limit, stalled, round > 0 && e.needOperator(leaving):
 			return opennebula.VMsMoved{Moved: max(0, all-len(leaving)), Left: e.reasons(ctx, leaving)}, nil
 		}
 		e.noteMigrations(leaving, now)

@@ -200,7 +200,8 @@ func TestDrainFollowsTheFrontEnd(t *testing.T) {
 			cloud.Add(3, oned.LCMRunning)
 			c.change(s, cluster, cloud)
 			began := time.Now()
-			moved, err := s.moveVMsOf(accesstest.Within(t, c.patience), accesstest.Root, vmOrder{Service: "one", Node: "n3", For: limit}, requeststest.Ignore)
+			order := vmOrder{Service: "one", Node: "n3", For: limit}
+			moved, err := askEachHolder[opennebula.VMsMoved](accesstest.Within(t, c.patience), s, accesstest.Root, "one", limit, workMoveVMs, order, requeststest.Ignore)
 			if !accesstest.ErrorContains(err, c.fails) || time.Since(began) > c.takes || (err == nil && moved.Moved != 1) {
 				t.Errorf("%+v, %v after %s", moved, err, time.Since(began))
 			}

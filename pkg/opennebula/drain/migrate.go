@@ -3,11 +3,13 @@ package drain
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
@@ -72,50 +74,78 @@ func (e *evacuation) migrate(ctx context.Context, leaving []leavingVM, say func(
 	for _, g := range due {
 		e.planned[g.ID] = clock.Now(ctx)
 		target, isHere := targets[g.ID]
+		delete(e.blocked, g.ID)
 		switch {
-		case !isHere:
+		case !isHere, target.IsBusy:
 		case target.MayAppear && clock.Since(ctx, e.progress) < returnTimeout:
+		case target.IsByGroup:
+			e.blocked[g.ID] = target.Reason + ". Relax the group's rules, set KEEPONE_SOFT = yes in it, or shut the VM down"
 		case target.Reason != "":
 			e.leaveToScheduler(ctx, g, target.Reason, say)
 		case g.isHeldByLock(): // only OpenNebula knows whether the lock applies to keepone
 			e.asked[g.ID] = clock.Now(ctx)
-			if e.migrateLive(ctx, g, target.Host) != nil {
+			if e.migrateLive(ctx, g, target) != nil {
 				e.live[g.ID] = liveDue // for when an operator has unlocked it
 			}
 		case free > 0:
 			free--
-			_ = e.migrateLive(ctx, g, target.Host) // the next round finds the VM still running here
+			_ = e.migrateLive(ctx, g, target) // the next round finds the VM still running here
 		}
 	}
 }
 
 func (e *evacuation) findTargets(ctx context.Context, leaving []leavingVM) (map[int]restart.LiveTarget, error) {
-	vdcs, err := e.client.HostsOfVDCs(ctx)
-	if err != nil {
-		return nil, err
-	}
 	var ids []int
 	for _, g := range leaving {
 		ids = append(ids, g.ID)
 	}
 	spec := e.server.Cluster.State().Spec
-	return restart.LiveTargets(ctx, e.client, &spec, e.host.ID, ids, vdcs)
+	return restart.LiveTargets(ctx, e.client, &spec, e.host.ID, ids)
 }
 
 // migrateLive starts one migration, and logs a refusal.
-func (e *evacuation) migrateLive(ctx context.Context, g leavingVM, host int) error {
-	// I3: OpenNebula would start a VM a second time that has become UNKNOWN since it was listed.
-	now, err := e.client.Details(ctx, g.ID)
-	isRunning := now.State == oned.StateActive && now.LCM == oned.LCMRunning
-	if err != nil || !isRunning || now.Last().HostID != e.host.ID {
-		return err
+func (e *evacuation) migrateLive(ctx context.Context, g leavingVM, target restart.LiveTarget) error {
+	isSent, err := migrateIfRunning(ctx, e.client, g.ID, target)
+	if isSent {
+		e.live[g.ID] = liveStarted
+		e.targets[g.ID] = target
 	}
-	e.live[g.ID] = liveStarted
-	err = e.client.MigrateLive(ctx, g.ID, host)
-	if err != nil {
-		e.server.Log.Warn("migrate a virtual machine live", "vm", g.ID, "node", string(e.node), "host", host, "err", err)
+	if isSent && err != nil {
+		e.server.Log.Warn("migrate a virtual machine live", "vm", g.ID, "node", string(e.node), "host", target.Host, "err", err)
 	}
 	return err
+}
+
+// migrateIfRunning starts a live migration, unless the VM has left its host or the state RUNNING since the target was chosen.
+func migrateIfRunning(ctx context.Context, client *oned.Client, vm int, target restart.LiveTarget) (isSent bool, err error) {
+	// I3: OpenNebula would start a VM a second time that has become UNKNOWN since it was listed.
+	now, err := client.Details(ctx, vm)
+	isRunning := now.State == oned.StateActive && now.LCM == oned.LCMRunning
+	if err != nil || !isRunning || now.Last().Host != target.From {
+		return false, err
+	}
+	return true, client.MigrateLive(ctx, vm, target.Host)
+}
+
+// noteDisplaced records the VMs that have left the node, for `keepone vm return`. After a failure the next round tries again.
+func (e *evacuation) noteDisplaced(ctx context.Context, leaving []leavingVM) {
+	gone := maps.Clone(e.targets)
+	for _, g := range leaving {
+		delete(gone, g.ID)
+	}
+	if len(gone) == 0 {
+		return
+	}
+	err := e.server.CommitChange(ctx, opennebula.ChangeDisplaced(e.service, func(all opennebula.Displacements) {
+		for vm, target := range gone {
+			all.NoteMove(vm, e.host.Name, target.HostName, target.BreaksSoftRule)
+		}
+	}))
+	if err != nil {
+		e.server.Log.Warn("record the virtual machines that have left a node", "node", string(e.node), "err", err)
+		return
+	}
+	maps.DeleteFunc(e.targets, func(vm int, _ restart.LiveTarget) bool { _, isGone := gone[vm]; return isGone })
 }
 
 // leaveToScheduler tells the operator why a VM does not migrate live, and asks the scheduler to move it.
@@ -125,6 +155,7 @@ func (e *evacuation) leaveToScheduler(ctx context.Context, g leavingVM, why stri
 		e.noteOldMessage(ctx, g.ID)
 	}
 	e.live[g.ID] = liveImpossible
+	e.targets[g.ID] = restart.LiveTarget{}
 	e.server.Log.Info("a virtual machine can't migrate live", "vm", g.ID, "node", string(e.node), "reason", why)
 	say(fmt.Sprintf("%s can't migrate live: %s. OpenNebula's scheduler gets it, and may pause it for the move", g.Name, why))
 	e.resched(ctx, g)

@@ -9,11 +9,12 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 func TestHowAVMLeaves(t *testing.T) {
 	const toN2, byScheduler = "vm.migrate 1 2 1 1 -1 0", "vm.action resched 1"
-	const vdcWithN3 = "<VDC><HOSTS><HOST><HOST_ID>3</HOST_ID></HOST></HOSTS></VDC>"
+	const vdcWithN3 = "<VDC><GROUPS><ID>100</ID></GROUPS><HOSTS><HOST><HOST_ID>3</HOST_ID></HOST></HOSTS></VDC>"
 	for name, c := range map[string]struct {
 		change func(*accesstest.Oned, *accesstest.VM)
 		want   []string
@@ -22,8 +23,11 @@ func TestHowAVMLeaves(t *testing.T) {
 		"the live migration fails": {
 			func(_ *accesstest.Oned, vm *accesstest.VM) { vm.FailsLive = true }, []string{toN2, byScheduler},
 		},
-		"its host is in a VDC that lacks the other one": {
-			func(o *accesstest.Oned, _ *accesstest.VM) { o.VDCs = vdcWithN3 }, []string{byScheduler},
+		"the VDC of its group lacks the other host": {
+			func(o *accesstest.Oned, vm *accesstest.VM) { o.VDCs, vm.Tenant = vdcWithN3, 100 }, []string{byScheduler},
+		},
+		"that VDC is of another group": {
+			func(o *accesstest.Oned, vm *accesstest.VM) { o.VDCs, vm.Tenant = vdcWithN3, 101 }, []string{toN2},
 		},
 		"the other host has just booted": {func(o *accesstest.Oned, _ *accesstest.VM) {
 			o.Host(2).State = oned.HostInit
@@ -70,7 +74,7 @@ func TestVMThatHasBecomeUnknownIsNotMigrated(t *testing.T) {
 		e := newEvacuation(s)
 		leaving := accesstest.Must(e.listVMs(t.Context()))
 		cloud.Change(func() { vm.LCM = oned.LCMUnknown })
-		err := e.migrateLive(t.Context(), leaving[0], 2)
+		err := e.migrateLive(t.Context(), leaving[0], restart.LiveTarget{From: "n3", Host: 2})
 		accesstest.Expect(t, cloud.Taken(), err)
 	})
 }

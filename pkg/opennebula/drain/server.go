@@ -1,5 +1,5 @@
-// Package drain migrates the VMs of a node that is drained, and returns its host to use afterwards. It also predicts which
-// VMs can't migrate, and makes a planned move of the front-end wait for OpenNebula's operations.
+// Package drain migrates the VMs of a node that is drained, and returns its host to use afterwards. It also migrates VMs
+// back, predicts which VMs can't migrate, and makes a planned move of the front-end wait for OpenNebula's operations.
 package drain
 
 import (
@@ -35,6 +35,8 @@ func (s *Server) Handle() {
 	requests.Handle(s.Server, opennebula.MethodReturnHost, rpc.AccessChange, s.returnHost)
 	requests.Handle(s.Server, opennebula.MethodDomains, rpc.AccessChange, s.allDomains)
 	requests.Handle(s.Server, opennebula.MethodPredictMigration, rpc.AccessChange, s.predictMigration)
+	requests.Handle(s.Server, opennebula.MethodReturnVMs, rpc.AccessChange, s.returnVMs)
+	requests.HandleWork(s.Server, workReturnVMs, s.returnVMsHere)
 	requests.HandleWork(s.Server, workCountVMs, s.countVMsHere)
 	requests.HandleWork(s.Server, workListOperations, s.listOperationsHere)
 	requests.HandleWork(s.Server, workMoveVMs, s.moveVMsHere)

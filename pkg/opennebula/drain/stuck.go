@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 // This file decides which VMs of a drain are stuck, and why.
@@ -29,9 +30,11 @@ type evacuationRecord struct {
 	progress  time.Time // when a VM moved last, or the start of the evacuation
 	hasMoved  bool      // some VM has
 	live      map[int]liveState
-	planned   map[int]time.Time // when a host was last searched for a VM
-	asked     map[int]time.Time // when the scheduler was asked to move a VM
-	migrating map[int]time.Time // since when a VM is being migrated
+	targets   map[int]restart.LiveTarget // of the VMs whose move is not recorded yet; empty if the scheduler chooses
+	blocked   map[int]string             // why a VM's group allows no other host
+	planned   map[int]time.Time          // when a host was last searched for a VM
+	asked     map[int]time.Time          // when the scheduler was asked to move a VM
+	migrating map[int]time.Time          // since when a VM is being migrated
 	// oldMessage is the message that a VM had at the start of the evacuation. OpenNebula keeps a VM's last error until
 	// a user removes it. Each new message differs, because it begins with its time.
 	oldMessage map[int]string
@@ -81,6 +84,7 @@ func (r *evacuationRecords) take(key evacuationKey, now time.Time) *evacuationRe
 	return &evacuationRecord{
 		progress: now, live: map[int]liveState{}, planned: map[int]time.Time{}, asked: map[int]time.Time{},
 		migrating: map[int]time.Time{}, oldMessage: map[int]string{},
+		targets: map[int]restart.LiveTarget{}, blocked: map[int]string{},
 	}
 }
 
@@ -120,10 +124,12 @@ func (e *evacuation) noteOldMessage(ctx context.Context, vm int) {
 // isHeldByLock reports whether a VM is locked, and OpenNebula has not accepted a request to move it.
 func (g leavingVM) isHeldByLock() bool { return g.Lock != oned.Unlocked && !g.Resched && !g.moving }
 
-// allLocked reports whether none of the VMs can move without an operator.
-func allLocked(leaving []leavingVM) bool {
-	return !slices.ContainsFunc(leaving, func(g leavingVM) bool { return !g.isHeldByLock() })
+// needOperator reports whether none of the VMs can move without an operator.
+func (r *evacuationRecord) needOperator(leaving []leavingVM) bool {
+	return !slices.ContainsFunc(leaving, func(g leavingVM) bool { return !g.isHeldByLock() && !r.isBlocked(g) })
 }
+
+func (r *evacuationRecord) isBlocked(g leavingVM) bool { return r.blocked[g.ID] != "" && !g.moving }
 
 // reasons returns the VMs that are left, with a reason for each one that is stuck.
 func (e *evacuation) reasons(ctx context.Context, leaving []leavingVM) []opennebula.VMLeft {
@@ -141,6 +147,8 @@ func (e *evacuation) whyStuck(ctx context.Context, g leavingVM) string {
 		return "OpenNebula does not know whether it runs. Check with `virsh list`"
 	case g.isHeldByLock():
 		return fmt.Sprintf("it is locked (%s), so OpenNebula refuses to migrate it. Run `onevm unlock %d`, and lock it again after the migration", g.Lock, g.ID)
+	case e.isBlocked(g):
+		return e.blocked[g.ID]
 	case g.moving:
 		since, seen := e.migrating[g.ID]
 		if seen && clock.Since(ctx, since) > stuckTimeout {

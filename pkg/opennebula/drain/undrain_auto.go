@@ -53,8 +53,7 @@ func (s *Server) KeepHostsEnabled(ctx context.Context) {
 // nodesInUse returns the nodes whose hosts nothing keeps disabled on purpose. It returns none unless this node may change
 // the front-end now.
 func (s *Server) nodesInUse(ctx context.Context, state *core.State, service core.ServiceName) []core.NodeName {
-	isPlanned := state.Maintenance.On || s.IsPlanActive(state)
-	if s.RunningFrontEnds()[service] != s.Node || isPlanned || state.Services[service].TurnedBack.Pending() {
+	if s.RunningFrontEnds()[service] != s.Node || s.whyHandsOff(state, service) != "" {
 		return nil
 	}
 	return slices.DeleteFunc(state.NodeNames(), func(name core.NodeName) bool {
@@ -98,4 +97,17 @@ func (s *Server) enableMarkedHosts(ctx context.Context, service core.ServiceName
 		err = errors.Join(err, failure)
 	}
 	return err
+}
+
+// whyHandsOff returns why keepone leaves the hosts and VMs of a front-end as they are now, or "".
+func (s *Server) whyHandsOff(state *core.State, service core.ServiceName) string {
+	switch {
+	case state.Maintenance.On:
+		return "maintenance mode is on"
+	case s.IsPlanActive(state):
+		return "a roll or a shutdown is in progress"
+	case state.Services[service].TurnedBack.Pending():
+		return "keepone has not compared the older database with the hosts yet"
+	}
+	return ""
 }

@@ -94,7 +94,8 @@ func batches(s *decide.Inventory, p decide.Plan) [][]int {
 func mayJoin(s *decide.Inventory, batch []int, vm int) bool {
 	first, next := s.Details[batch[0]], s.Details[vm]
 	areUnlocked := first.Lock == oned.Unlocked && next.Lock == oned.Unlocked
-	return len(batch) < decide.CommandsAtOnce && areUnlocked && first.Needs.Priority == next.Needs.Priority
+	hasToFollow := slices.ContainsFunc(batch, func(earlier int) bool { return s.ComesBefore(earlier, vm) })
+	return len(batch) < decide.CommandsAtOnce && areUnlocked && !hasToFollow
 }
 
 // send sends one command, unless the VM or a machine has changed since the inventory.

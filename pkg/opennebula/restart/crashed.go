@@ -38,7 +38,7 @@ func (w *crashWatcher) readCrashes(state *core.State, machines []hoststate.Machi
 	for _, m := range machines {
 		set.Readings[m.Name] = w.crashWatch.reading(m.Name)
 		for _, listed := range set.Readings[m.Name].Crashes {
-			crash := opennebula.Crash{VM: listed.VM, Machine: m.Name, At: listed.At}
+			crash := opennebula.Crash{VM: listed.VM, Machine: m.Name, At: listed.At, LacksMemory: listed.LacksMemory}
 			isKnown := containsCrash(set.Down, crash) || containsCrash(set.Closed, crash)
 			if listed.Since == libvirt.StillDown && listed.At.After(setup.CrashesSince) && !isKnown {
 				set.Fresh = append(set.Fresh, crash)
@@ -115,6 +115,9 @@ func crashReport(s *decide.Inventory, crashes []opennebula.Crash) *core.Event {
 	them := "them"
 	if len(crashes) == 1 {
 		them = "it"
+	}
+	if crashes[0].LacksMemory {
+		headline += " for lack of memory"
 	}
 	if s.Crashes.Restarts {
 		headline += ", and keepone has restarted " + them

@@ -190,11 +190,12 @@ func TestLostHostsCountForTheLimit(t *testing.T) {
 		for range decide.MaxRestarts - 1 {
 			w.change(time.Minute, func() { w.crash(vm, n1) })
 		}
+		w.pass(opennebula.Probation)
 		w.change(time.Minute, func() { w.boot(n1) })
 		w.wantStarted(vm, true)
 		w.change(time.Minute, func() { w.cutPower(n1) })
 		w.wantStarted(vm, false)
-		w.wantReason("*VM vm0: it has reached the limit of 5 restarts in an hour*`onevm resched`*")
+		w.wantReason("*VM vm0: it has reached the limit of 5 restarts in an hour*")
 	})
 }
 
@@ -247,5 +248,50 @@ func TestStandaloneHostIsPolledOnlyAfterACrash(t *testing.T) {
 		w.change(10*time.Minute, func() { w.crash(vm, host) })
 		w.wantStarted(vm, true)
 		wantPolls(3)
+	})
+}
+
+// libvirt on the target logs a migration that fails as a crash, some seconds before OpenNebula's driver reports the failure.
+func TestFailedMigrationIsNoCrash(t *testing.T) {
+	for name, meanwhile := range map[string]func(*world, *worldVM){
+		"it keeps running":     func(*world, *worldVM) {},
+		"its guest shuts down": func(_ *world, vm *worldVM) { vm.runsOn = nil },
+		"crashes are only reported": func(w *world, _ *worldVM) {
+			w.state.Spec.Services = []core.ServiceSpec{{Name: "one", Guests: core.GuestsSpec{NoCrashRestart: true}}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				vm := w.addVM("RUNNING", n1)
+				w.watchCrashes()
+				w.change(5*time.Second, func() { w.beginMigration(vm, n2) })
+				w.change(3*time.Second, func() {
+					meanwhile(w, vm)
+					w.crash(vm, n2)
+				})
+				if down := w.crashed().Down; len(down) > 0 {
+					t.Errorf("the status lists as down: %+v", down)
+				}
+				w.change(time.Minute, func() { w.failMigration(vm) })
+				w.wantSent("")
+				if events := w.events(); len(events) > 0 {
+					t.Errorf("the events are %q", events)
+				}
+			})
+		})
+	}
+}
+
+func TestCrashAtTheEndOfAMigrationCounts(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("RUNNING", n1)
+		w.watchCrashes()
+		w.change(5*time.Second, func() { w.beginMigration(vm, n2) })
+		w.change(3*time.Second, func() {
+			vm.runsOn = nil
+			w.crash(vm, n2)
+		})
+		w.change(time.Minute, func() { vm.set("RUNNING") })
+		w.wantOn(vm, n2)
 	})
 }

@@ -31,7 +31,7 @@ func (snd *sender) cutOff(ctx context.Context, state *core.State, s *decide.Inve
 		var due []int
 		vms := l.trackedVMs()
 		if l.host.IsOff() { // the host may have died before its VMs had shut down
-			vms = opennebula.SortedSet(slices.Concat(vms, s.DueOn(l.host)))
+			vms = opennebula.SortedSet(slices.Concat(vms, l.Left, s.DueOn(l.host))) // an operator may start those that were left off
 		}
 		for _, vm := range vms {
 			decided, planned := p[vm]

@@ -113,7 +113,8 @@ func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
 	} {
 		s := newSurvey()
 		vm := add(s, "RUNNING", n1)
-		s.Details[vm].Placements[0].Run = s.Now.Add(c.started)
+		s.ReadAt = s.Now.Add(c.started)
+		s.Details[vm].Placements[0].Run = s.ReadAt
 		s.Hosts[n1].Machine.State = c.state
 		l := lossOfN1(s)
 		l.Left = []int{vm}
@@ -168,7 +169,7 @@ func TestOnlyAProvenLossOfThePresentVolumeGetsVMs(t *testing.T) {
 		add(s, "RUNNING", n1)
 		l := lossOfN1(s)
 		change(l)
-		if p := listWanted(s, []*loss{l}); len(p) > 0 {
+		if p := listWanted(s, []*loss{l}, nil); len(p) > 0 {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
@@ -183,5 +184,23 @@ func TestOnlyOperationsOfOthersOnLiveHostsOccupyTheDrivers(t *testing.T) {
 	r.vms[add(s, "BOOT", n3)] = &decide.Record{Started: true}
 	if got := r.reader.countOperations(s); got != 2 {
 		t.Errorf("%d operations, want 2", got)
+	}
+}
+
+// A blackout has emptied the clock battery of the next holder.
+func TestVMsRestartIfTheClockIsBehind(t *testing.T) {
+	for _, behind := range []time.Duration{time.Hour, 17 * 365 * 24 * time.Hour} {
+		inWorld(t, func(w *world) {
+			running, off := w.addVM("RUNNING", n1), w.addVM("POWEROFF", n1)
+			for _, vm := range w.vms {
+				p := &vm.Placements[0]
+				p.Start, p.Prolog, p.Run = p.Start.Add(behind), p.Prolog.Add(behind), p.Run.Add(behind)
+			}
+			off.Placements[0].Action, off.Placements[0].RunEnd = oned.ActionMonitor, off.Placements[0].Run // by its guest, before the blackout
+			w.start()
+			w.change(time.Minute, func() { w.boot(n1) })
+			w.wantOn(running, n1)
+			w.wantOn(off)
+		})
 	}
 }

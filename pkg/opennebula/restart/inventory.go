@@ -22,6 +22,7 @@ type cloudReader struct {
 
 	selection selection
 	copies    knownCopies
+	rules     placementRules
 }
 
 // read returns OpenNebula's hosts and the short form of its VMs. With losses it may leave out the VMs that they don't concern.
@@ -31,7 +32,11 @@ func (r *cloudReader) read(ctx context.Context, state *core.State, machines []ho
 		Unconfirmed:  opennebula.UnconfirmedOf(state, r.Service),
 		MissingLinks: protection.MissingLinksOf(state, r.Service), Writes: opennebula.WritesOf(state, r.Service),
 	}
-	s.Restarts = r.countRestarts(state, s.At)
+	log := opennebula.RestartLogOf(state, r.Service)
+	s.Restarts = log.Counts(s.At)
+	s.NewestRestarts = log.Newest()
+	s.Suspects = opennebula.SuspectsOf(state, r.Service, s.At)
+	s.LacksVoter = lacksVoter(state)
 	s.Requirements = decide.RequirementResults{}
 	if spec := state.Spec.Service(r.Service); spec != nil {
 		s.StartsPerHost = spec.Guests.StartsPerHost

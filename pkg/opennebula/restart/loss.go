@@ -30,7 +30,9 @@ type loss struct {
 	// isOutdated means that the loss is older than the state of the front-end's volume. That state does not show what has
 	// become of its VMs, so only its host is handled.
 	isOutdated bool
-	allClear   bool // an event has reported the machine as silent, and now it sends heartbeats
+	// mayBeCausedByVM is false if the loss has another explanation.
+	mayBeCausedByVM bool
+	allClear        bool // an event has reported the machine as silent, and now it sends heartbeats
 }
 
 // isProven reports whether the loss is open, and its host was proven off or has booted.

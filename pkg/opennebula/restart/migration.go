@@ -70,7 +70,7 @@ func predictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 	if err := s.ReadDetails(ctx, reader, leaving); err != nil {
 		return opennebula.Migration{}, err
 	}
-	if s.Rules, err = reader.GroupRules(ctx); err != nil {
+	if err := new(placementRules).read(ctx, reader, s); err != nil {
 		return opennebula.Migration{}, err
 	}
 
@@ -105,7 +105,7 @@ func placeMigrations(s *decide.Inventory, vms []int, source *decide.Host, obstac
 		}
 		details.Needs.Requirements = slices.DeleteFunc(slices.Clone(details.Needs.Requirements), func(r string) bool { return isUndecidable(s, r) })
 		s.Details[id] = details
-		moves[id] = decide.Decision{Moves: true}
+		moves[id] = decide.Decision{Moves: true, Choice: decide.Choice{IsMigration: true}}
 	}
 	s.Place(moves, nil, len(moves))
 	for id, placed := range moves {

@@ -63,6 +63,10 @@ func (db *database) SharedDatastores(context.Context) (map[int]bool, error) {
 	return map[int]bool{0: true}, nil
 }
 
+func (*database) Tenants(context.Context) (map[int]oned.Tenant, error) { return nil, nil }
+
+func (*database) Replicas(context.Context) (map[int][]int, error) { return nil, nil }
+
 func (db *database) GroupRules(context.Context) (map[int]oned.Rules, error) {
 	return db.rules, db.failure("rules")
 }

@@ -29,12 +29,13 @@ func (r *cloudReader) readStartOrder(ctx context.Context, state *core.State, now
 		if awaited.Ran != 0 && !awaited.IsAwaited(now) {
 			continue
 		}
-		if awaited.Ran != 0 && awaited.Wait.ForReady {
-			d, err := r.Cloud.Details(ctx, vm) // after an error, the timeout still applies
-			if err == nil && d.Ready && awaited.WasNotReady {
-				continue
+		if awaited.Ran != 0 {
+			if d, err := r.Cloud.Details(ctx, vm); err == nil { // after an error, the timeout still applies
+				var isAwaited bool
+				if awaited, isAwaited = awaited.WithCurrent(d); !isAwaited {
+					continue
+				}
 			}
-			awaited.WasNotReady = awaited.WasNotReady || (err == nil && !d.Ready)
 		}
 		order[vm] = awaited
 	}

@@ -23,6 +23,8 @@ import (
 type Reader interface {
 	cloud.Source
 	GroupRules(context.Context) (map[int]oned.Rules, error)
+	Tenants(context.Context) (map[int]oned.Tenant, error)
+	Replicas(context.Context) (map[int][]int, error)
 }
 
 // HostChanger changes OpenNebula's hosts. *oned.Client is one.

@@ -3,12 +3,14 @@ package restart
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
@@ -20,7 +22,7 @@ func (r *Restarter) pass(ctx context.Context) (pace, error) {
 		return paceNone, nil
 	}
 	locksPending, lockErr := r.executor().RestoreLocks(ctx)
-	next, err := r.handleLosses(ctx)
+	next, err := r.handleWork(ctx)
 	if errors.Is(err, errOutdated) {
 		next, err = max(next, paceWatch), nil
 	}
@@ -30,45 +32,110 @@ func (r *Restarter) pass(ctx context.Context) (pace, error) {
 	return next, errors.Join(err, lockErr)
 }
 
-// handleLosses reads, decides, stores what it has decided, and only then sends the commands.
-func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
-	view, err := r.Cluster.LeaderView(ctx) // I3: only a leader knows whether a machine sends heartbeats again
+// work is what State and the machines give a pass to do.
+type work struct {
+	state    core.State
+	machines []hoststate.Machine
+	losses   []*loss
+	crashes  decide.CrashSet
+	requests map[int]opennebula.StartRequest
+	next     pace // for the machines that are no losses yet
+}
+
+// decisions is the result of decide.Next with its list.
+type decisions struct {
+	vms   []decide.Wanted
+	plan  decide.Plan
+	order decide.StartOrder
+}
+
+// handleWork reads, decides, stores what it has decided, and only then sends the commands.
+func (r *Restarter) handleWork(ctx context.Context) (pace, error) {
+	w, err := r.findWork(ctx)
 	if err != nil {
 		return paceWatch, err
 	}
-	r.fencer.view, r.fencer.viewAt = view, r.Cluster.Now()
-	state, _ := r.Cluster.Watch()
-	machines := r.powerReader().Machines(ctx, &state, view)
-	var losses []*loss
-	var next pace
-	if _, restarts := opennebula.Restarts(&state, r.Service); restarts {
-		if err := r.rows.forgetRemovedMachines(ctx, &state, machines); err != nil {
-			return paceWatch, err
-		}
-		r.fencer.prepareFences(ctx, &state, machines)
-		if err := r.hosts.cordon(ctx, &state, machines); err != nil { // the restart of VMs matters more
-			r.Log.Debug("OpenNebula may still send VMs to a silent host", "service", string(r.Service), "err", err)
-		}
-		losses, next = r.rows.losses(&state, machines)
-	}
-	needsFence := r.fencer.anyNeedsStorageFence(&state, machines)
-	crashes := r.crashes.readCrashes(&state, machines)
-	hasWork := len(losses) > 0 || needsFence || crashes.HasWork() || opennebula.StoppedOf(&state, r.Service).IsDue()
-	if r.hosts.swept && !hasWork {
+	if r.isIdle(w) {
 		clear(r.vms)
 		r.sender.puts.keepOnly(r.vms)
 		r.reader.selection = selection{}
-		return next, nil
+		return w.next, nil
 	}
-	r.reader.selection.crashed = crashes.VMs()
-	s, err := r.reader.read(ctx, &state, machines, losses...)
+	s, err := r.readInventory(ctx, w)
 	if err != nil {
 		return paceWatch, err
 	}
-	s.Crashes = crashes
-	r.rows.restarted = nil
-	for _, l := range losses {
+	if err := errors.Join(r.hosts.disable(ctx, w.losses), r.hosts.sweep(ctx, &w.state, s, w.losses)); err != nil {
+		return paceWatch, err
+	}
+	d, err := r.makePlan(ctx, w, s)
+	if err != nil {
+		return paceWatch, err
+	}
+	if err := r.fencer.requestStorageFences(ctx, &w.state, s, w.losses, d.plan); err != nil {
+		return paceWatch, err
+	}
+	next, err := r.rows.storeAll(ctx, w, s, d) // a command may erase why a VM is to run again
+	if err != nil {
+		return paceWatch, err
+	}
+	err = r.sender.carryOut(ctx, &w.state, s, w.losses, d.plan)
+	r.rows.storeRestarts(ctx, s, d.vms, d.plan)
+	forRequests, notStored := r.rows.storeResults(ctx, w, s, d.vms, d.plan)
+	r.vms.Remember(d.plan, s.Now)
+	r.sender.puts.keepOnly(r.vms)
+	r.busyRest = restAfter(d.plan, r.reader.selection.took)
+	return r.reader.planNextReading(s, d.plan, max(w.next, next, forRequests)), errors.Join(err, notStored)
+}
+
+// findWork classifies the machines, and reads the rows. It calls OpenNebula only while a machine is away.
+func (r *Restarter) findWork(ctx context.Context) (*work, error) {
+	view, err := r.Cluster.LeaderView(ctx) // I3: only a leader knows whether a machine sends heartbeats again
+	if err != nil {
+		return nil, err
+	}
+	r.fencer.view, r.fencer.viewAt = view, r.Cluster.Now()
+	w := &work{}
+	w.state, _ = r.Cluster.Watch()
+	w.machines = r.powerReader().Machines(ctx, &w.state, view)
+	if _, restarts := opennebula.Restarts(&w.state, r.Service); restarts {
+		if err := r.rows.forgetRemovedMachines(ctx, &w.state, w.machines); err != nil {
+			return nil, err
+		}
+		r.fencer.prepareFences(ctx, &w.state, w.machines)
+		if err := r.hosts.cordon(ctx, &w.state, w.machines); err != nil { // the restart of VMs matters more
+			r.Log.Debug("OpenNebula may still send VMs to a silent host", "service", string(r.Service), "err", err)
+		}
+		w.losses, w.next = r.rows.losses(&w.state, w.machines)
+		w.requests = opennebula.OpenStartRequests(&w.state, r.Service, r.Cluster.Now())
+	}
+	r.fencer.forgetReturnedMachines(w.machines)
+	w.crashes = r.crashes.readCrashes(&w.state, w.machines)
+	return w, nil
+}
+
+// isIdle reports whether a pass needs nothing from OpenNebula.
+func (r *Restarter) isIdle(w *work) bool {
+	hasVMs := w.crashes.HasWork() || len(w.requests) > 0 || opennebula.StoppedOf(&w.state, r.Service).IsDue()
+	return r.hosts.swept && len(w.losses) == 0 && !hasVMs && !r.fencer.anyNeedsStorageFence(&w.state, w.machines)
+}
+
+// singleVMs returns the VMs that have crashed, or are requested.
+func (w *work) singleVMs() []int {
+	return slices.AppendSeq(w.crashes.VMs(), maps.Keys(w.requests))
+}
+
+// readInventory reads OpenNebula, and finds the host of each loss.
+func (r *Restarter) readInventory(ctx context.Context, w *work) (*decide.Inventory, error) {
+	r.reader.selection.alsoListed = w.singleVMs()
+	s, err := r.reader.read(ctx, &w.state, w.machines, w.losses...)
+	if err != nil {
+		return nil, err
+	}
+	s.Crashes = w.crashes
+	for _, l := range w.losses {
 		l.host = s.HostOf(l.machine.Name)
+		l.mayBeCausedByVM = l.isProven() && !l.hasOtherExplanation(&w.state, s, w.losses)
 		if l.Down != 0 && l.Times.Answered == 0 {
 			l.Times.Answered = s.At
 		}
@@ -76,39 +143,7 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 			s.HostIsReturning = true
 		}
 	}
-	if err := errors.Join(r.hosts.disable(ctx, losses), r.hosts.sweep(ctx, &state, s, losses)); err != nil {
-		return paceWatch, err
-	}
-	p, order, err := r.makePlan(ctx, &state, s, losses)
-	if err != nil {
-		return paceWatch, err
-	}
-	if err := r.fencer.requestStorageFences(ctx, &state, s, losses, p); err != nil {
-		return paceWatch, err
-	}
-	if err := r.rows.storeStartOrder(ctx, &state, order); err != nil { // before an awaited VM leaves its loss
-		return paceWatch, err
-	}
-	for _, l := range losses {
-		next = max(next, r.rows.update(ctx, &state, s, l, p))
-		if err := r.rows.store(ctx, &state, l); err != nil { // a command may erase why a VM is to run again
-			return paceWatch, err
-		}
-	}
-	forStopped, err := r.rows.storeStopped(ctx, &state, s, p)
-	if err != nil {
-		return paceWatch, err
-	}
-	forCrashed, err := r.rows.storeCrashed(ctx, &state, s, p)
-	if err != nil {
-		return paceWatch, err
-	}
-	err = r.sender.carryOut(ctx, &state, s, losses, p)
-	r.rows.storeRestarts(ctx, s)
-	r.vms.Remember(p)
-	r.sender.puts.keepOnly(r.vms)
-	r.busyRest = restAfter(p, r.reader.selection.took)
-	return r.reader.planNextReading(s, p, max(next, forStopped, forCrashed)), err
+	return s, nil
 }
 
 // restAfter returns the pause between this pass and the next one, if VMs are about to change.
@@ -121,55 +156,56 @@ func restAfter(p decide.Plan, readingTook time.Duration) time.Duration {
 	return min(max(busyPause, readingTook), watchPause) // the daemon has one processor, which also serves Raft
 }
 
-// makePlan returns the decisions about all wanted VMs, and the start order. It queries the hosts only if a decision depends on them.
-func (r *Restarter) makePlan(ctx context.Context, state *core.State, s *decide.Inventory, losses []*loss) (decide.Plan, decide.StartOrder, error) {
-	crashed := s.Crashes.VMs()
+// makePlan returns the decisions about all wanted VMs. It queries the hosts only if a decision depends on them.
+func (r *Restarter) makePlan(ctx context.Context, w *work, s *decide.Inventory) (decisions, error) {
+	single := w.singleVMs()
 	isConcerned := func(vm oned.VM) bool {
 		isDue := s.Stopped.Due != 0 && s.Stopped.Has(vm.ID)
-		return isDue || slices.Contains(crashed, vm.ID) || slices.ContainsFunc(losses, func(l *loss) bool { return l.concerns(vm) })
+		return isDue || slices.Contains(single, vm.ID) || slices.ContainsFunc(w.losses, func(l *loss) bool { return l.concerns(vm) })
 	}
 	// The details of many VMs take as long as the responses of many hosts, and the first start needs both.
-	if slices.ContainsFunc(losses, func(l *loss) bool { return l.isNewAndLarge() }) {
+	if slices.ContainsFunc(w.losses, func(l *loss) bool { return l.isNewAndLarge() }) {
 		r.hypervisors.askAhead(s)
 	}
 	if err := r.reader.readDetails(ctx, s, isConcerned); err != nil {
-		return nil, nil, err
+		return decisions{}, err
 	}
-	s.Order = r.reader.readStartOrder(ctx, state, s.At)
-	p, order := r.planFor(s, losses)
+	s.Order = r.reader.readStartOrder(ctx, &w.state, s.At)
+	d := r.planFor(w, s)
 	needed := map[int]bool{}
-	for _, l := range losses {
+	for _, l := range w.losses {
 		if l.isProven() && l.host.IsUp() {
 			needed[l.host.ID] = true
 		}
 	}
 	mustAsk, anyMoves := len(needed) > 0, false
-	for vm, decided := range p {
-		onlyReports := decided.Command == vmstate.ReportLost && decided.Outcome == decide.LeftOff
-		if decided.NeedsHosts || (decided.Command != vmstate.None && !onlyReports) {
+	for vm, step := range d.plan {
+		onlyReports := step.Command == vmstate.ReportLost && step.Outcome == decide.LeftOff
+		if step.NeedsHosts || (step.Command != vmstate.None && !onlyReports) {
 			mustAsk = true
 		}
-		if decided.NeedsHosts {
+		if step.NeedsHosts {
 			addHostsOf(s.Details[vm], needed)
 		}
-		if decided.Moves || (decided.NeedsHosts && s.Host(s.Details[vm].Last().HostID).IsOff()) {
+		if step.Moves || (step.NeedsHosts && s.Host(s.Details[vm].Last().HostID).IsOff()) {
 			anyMoves = true
 		}
 	}
 	if !mustAsk {
-		return p, order, nil
+		return d, nil
 	}
 	r.hypervisors.ask(ctx, s, needed, anyMoves)
-	p, order = r.planFor(s, losses)
-	r.sender.holdForOldWriters(ctx, state, s, p) // I3
-	return p, order, r.lateStarts.storeDepartures(ctx, s, p)
+	d = r.planFor(w, s)
+	r.sender.holdForOldWriters(ctx, &w.state, s, d.plan) // I3
+	return d, r.lateStarts.storeDepartures(ctx, s, d.plan)
 }
 
 // planFor decides about the VMs that an inventory shows as wanted.
-func (r *Restarter) planFor(s *decide.Inventory, losses []*loss) (decide.Plan, decide.StartOrder) {
-	vms := listWanted(s, losses)
-	r.vms.Observe(s, vms)
-	return decide.Next(s, vms, r.vms)
+func (r *Restarter) planFor(w *work, s *decide.Inventory) decisions {
+	d := decisions{vms: listWanted(s, w.losses, w.validRequests(s))}
+	r.vms.Observe(s, d.vms)
+	d.plan, d.order = decide.Next(s, d.vms, r.vms)
+	return d
 }
 
 // isNewAndLarge reports whether the host is off with more VMs than one report covers, none of which has been handled yet.

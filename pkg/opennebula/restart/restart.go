@@ -16,13 +16,13 @@
 //
 // The workers of a Restarter are in these files:
 //
-//	cloudReader       inventory.go, selection.go
+//	cloudReader       inventory.go, selection.go, rules.go
 //	hypervisors       hypervisors.go
 //	crashWatcher      crash_watch.go
 //	hostKeeper        hosts.go, cordon.go, host_logins.go, agent_mark.go
 //	fenceRequester    silent.go, storagefence.go, gain.go
 //	connections       logins.go
-//	recorder          loss.go, update.go, stopped.go, crashed.go, order.go, limit.go
+//	recorder          loss.go, update.go, stopped.go, crashed.go, order.go, suspects.go, results.go
 //	sender            commands.go, report.go, cutoff.go, files.go, incoming.go, old_writers.go
 //	lateStartWatcher  late_start.go
 //
@@ -194,6 +194,7 @@ func (r *Restarter) localFacts(s *core.State) string {
 	key := string(r.Service)
 	fmt.Fprint(&text, " ", s.Rows(opennebula.UnconfirmedVMs.Name)[key].Version, s.Rows(opennebula.UnlockedVMs.Name)[key].Version)
 	fmt.Fprint(&text, " ", s.Rows(opennebula.StoppedVMs.Name)[key].Version, " ", r.crashes.crashWatch.version())
+	fmt.Fprint(&text, " ", s.Rows(opennebula.StartRequests.Name)[key].Version)
 	for _, name := range s.NodeNames() {
 		fmt.Fprint(&text, " ", s.Nodes[name].State, s.Nodes[name].Standby, s.Machines[name].LastDown())
 	}

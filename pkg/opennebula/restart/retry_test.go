@@ -121,7 +121,7 @@ func TestVMStartsOnItsOwnHostWhenThatReturns(t *testing.T) {
 		vm.failsOn = []int{n2, n3}
 		w.loseN1(30 * time.Minute)
 		w.wantReason("1 VM of n1 waits for an operator. VM vm0: it does not start on n3: the image is missing. " +
-			"keepone keeps trying, and `onevm recover --retry` tries at once")
+			"keepone keeps trying")
 		w.change(time.Minute, func() { w.boot(n1) })
 		w.wantRunning(vm, n1)
 	})

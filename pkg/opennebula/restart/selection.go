@@ -28,10 +28,10 @@ const (
 
 // selection is what a Restarter remembers about its readings.
 type selection struct {
-	needsAll bool      // the next pass lists all VMs
-	since    time.Time // of the first pass after the last complete list; zero if there was none
-	waiting  map[int]waitingVM
-	crashed  []int // are listed in any case
+	needsAll   bool      // the next pass lists all VMs
+	since      time.Time // of the first pass after the last complete list; zero if there was none
+	waiting    map[int]waitingVM
+	alsoListed []int // whatever the losses are
 
 	// These describe the present pass.
 	isPartial bool         // it has listed only the VMs that concern the losses
@@ -49,7 +49,7 @@ type waitingVM struct {
 // listVMs adds the short form of the VMs to an inventory that has the hosts.
 func (r *cloudReader) listVMs(ctx context.Context, state *core.State, s *decide.Inventory, losses []*loss) error {
 	if r.maySelect(state, s, losses) {
-		vms, err := r.Cloud.VMSet(ctx, opennebula.SortedSet(slices.Concat(concernedVMs(s, losses), r.selection.crashed)))
+		vms, err := r.Cloud.VMSet(ctx, opennebula.SortedSet(slices.Concat(concernedVMs(s, losses), r.selection.alsoListed)))
 		if err == nil {
 			s.VMs = vms
 			r.selection.isPartial = true
@@ -170,6 +170,6 @@ func (r *cloudReader) readDetails(ctx context.Context, s *decide.Inventory, want
 		return err
 	}
 	r.readCopies(ctx, s)
-	s.Rules, err = r.Cloud.GroupRules(ctx)
-	return err
+	s.ReadAt = clock.Now(ctx)
+	return r.rules.read(ctx, r.Cloud, s)
 }

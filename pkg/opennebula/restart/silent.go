@@ -209,9 +209,6 @@ func noProof(state *core.State, m hoststate.Machine) (obstacle, advice string) {
 	case m.BMC.Failure == "": // the BMC has not responded yet, and its timeout has not expired
 		return "", ""
 	}
-	if !m.IsNode {
-		return obstacle, "Repair its BMC. Or pull its power cord, and only then run `onevm resched` for its VMs"
-	}
 	return obstacle, fmt.Sprintf("Pull its power cord. Only then: `keepone fence confirm %s`", m.Name)
 }
 

@@ -143,7 +143,7 @@ func TestWhichSilentStandaloneHostIsFenced(t *testing.T) {
 		"it hangs":                   {power: "on", after: guestsAfter, sent: "fence h1"},
 		"it hangs, but not for long": {power: "on"},
 		"it is off":                  {power: "off", sent: "fence h1"},
-		"its BMC does not respond":   {power: "dead", after: guestsAfter, advice: "Repair its BMC"},
+		"its BMC does not respond":   {power: "dead", after: guestsAfter, advice: "Pull its power cord"},
 		"both hosts hang":            {power: "on", otherPower: "on", after: guestsAfter, advice: "Check its network"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -108,14 +108,16 @@ func (f *fenceRequester) needsStorageFence(state *core.State, l *loss) bool {
 	return f.lacksDevice(state, l.machine) && f.storageFenceWait(state, l).Until.Sub(f.viewAt) <= LoginAhead
 }
 
-// anyNeedsStorageFence reports whether a machine needs a storage fence. It also forgets the attempts for the machines that
-// send heartbeats again.
-func (f *fenceRequester) anyNeedsStorageFence(state *core.State, machines []hoststate.Machine) bool {
+// forgetReturnedMachines drops the attempts for the machines that send heartbeats again.
+func (f *fenceRequester) forgetReturnedMachines(machines []hoststate.Machine) {
 	for _, m := range machines {
 		if m.Physical().State == hoststate.Up && !m.IsCutOff() {
 			delete(f.storage, m.Name)
 		}
 	}
+}
+
+func (f *fenceRequester) anyNeedsStorageFence(state *core.State, machines []hoststate.Machine) bool {
 	return slices.ContainsFunc(machines, func(m hoststate.Machine) bool { return f.needsStorageFence(state, &loss{machine: m}) })
 }
 

@@ -68,7 +68,7 @@ func (u Unmanaged) read(ctx context.Context) (*decide.Inventory, error) {
 	if err := s.ReadDetails(ctx, u.Cloud, ids); err != nil {
 		return nil, err
 	}
-	if s.Rules, err = u.Cloud.GroupRules(ctx); err != nil {
+	if err := new(placementRules).read(ctx, u.Cloud, s); err != nil {
 		return nil, err
 	}
 	for _, offer := range u.Hosts {

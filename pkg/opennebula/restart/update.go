@@ -24,6 +24,31 @@ type recorder struct {
 	restarted []int // VMs that run again since this pass
 }
 
+// storeAll enters the decisions into the rows, and commits them. It returns how soon the next pass is needed.
+func (r *recorder) storeAll(ctx context.Context, w *work, s *decide.Inventory, d decisions) (pace, error) {
+	r.restarted = nil
+	// These come first, because the rows of the losses and crashes tell a new VM from one that they have dealt with.
+	if err := r.storeSuspects(ctx, &w.state, s, d.plan); err != nil {
+		return paceWatch, err
+	}
+	if err := r.storeStartOrder(ctx, &w.state, d.order); err != nil {
+		return paceWatch, err
+	}
+	next := paceNone
+	for _, l := range w.losses {
+		next = max(next, r.update(ctx, &w.state, s, l, d.plan))
+		if err := r.store(ctx, &w.state, l); err != nil {
+			return paceWatch, err
+		}
+	}
+	forStopped, err := r.storeStopped(ctx, &w.state, s, d.plan)
+	if err != nil {
+		return paceWatch, err
+	}
+	forCrashed, err := r.storeCrashed(ctx, &w.state, s, d.plan)
+	return max(next, forStopped, forCrashed), err
+}
+
 // update records the decisions in a loss, and closes the loss once its host is back in use. It returns how soon the loss
 // needs the next pass.
 func (r *recorder) update(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, p decide.Plan) pace {
@@ -188,6 +213,9 @@ func waitsOf(s *decide.Inventory, p decide.Plan, vms []int) []opennebula.Wait {
 		if isNamed && slices.Contains(vms, vm.ID) {
 			groups = opennebula.AddWait(groups, decided.WaitsFor, decided.Reason, vm.ID, vm.Name)
 		}
+	}
+	for i, group := range groups {
+		groups[i].NeedsRequest = !slices.ContainsFunc(group.VMs, func(vm int) bool { return !p[vm].NeedsRequest })
 	}
 	return groups
 }

@@ -28,6 +28,9 @@ type world struct {
 	plan         oned.Plan
 	planReadings int
 	loginFaults  []logins.Fault
+	rules        map[int]oned.Rules
+	tenants      map[int]oned.Tenant
+	replicas     map[int][]int
 
 	t        *testing.T
 	epoch    time.Time // cluster time 0
@@ -644,7 +647,11 @@ func (w *world) SharedDatastores(context.Context) (map[int]bool, error) {
 	return map[int]bool{0: true}, nil
 }
 
-func (w *world) GroupRules(context.Context) (map[int]oned.Rules, error) { return nil, nil }
+func (w *world) GroupRules(context.Context) (map[int]oned.Rules, error) { return w.rules, nil }
+
+func (w *world) Tenants(context.Context) (map[int]oned.Tenant, error) { return w.tenants, nil }
+
+func (w *world) Replicas(context.Context) (map[int][]int, error) { return w.replicas, nil }
 
 func (w *world) SetHost(ctx context.Context, id int, status oned.HostStatus) error {
 	h := w.hosts[id]

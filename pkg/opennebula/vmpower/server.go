@@ -32,6 +32,7 @@ func NewServer(daemon *access.Daemon, fencer *hostfence.Server, locks restart.Lo
 func (s *Server) Handle() {
 	requests.Handle(s.Server, opennebula.MethodSwitchVMs, rpc.AccessChange, s.switchVMs)
 	requests.Handle(s.Server, opennebula.MethodStopVMs, rpc.AccessChange, s.stopVMs)
+	requests.Handle(s.Server, opennebula.MethodStartVMs, rpc.AccessChange, s.startVMs)
 	requests.Handle(s.Server, opennebula.MethodForecast, rpc.AccessRead, s.forecast)
 	requests.HandleWork(s.Server, workSwitchVMs, s.switchVMsHere)
 	requests.HandleWork(s.Server, workListVMs, s.listVMsHere)

@@ -1,6 +1,9 @@
 package page
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // confirmation is the data of the page that asks for a confirmation.
 type confirmation struct {
@@ -25,6 +28,10 @@ func (c confirmation) Question() string {
 		return "Let " + c.Action.Node + " run services again?"
 	case PowerOn:
 		return "Power on " + c.Action.Node + "?"
+	case StartVM:
+		return "Start VM " + c.Action.ID + "?"
+	case ReturnVMs:
+		return "Migrate the VMs of " + cmp.Or(c.Action.Node, "all hosts") + " back?"
 	case MaintenanceOn:
 		return c.maintenance() + "?"
 	case MaintenanceOff:
@@ -59,6 +66,10 @@ func (c confirmation) Button() string {
 		return "Undrain " + c.Action.Node
 	case PowerOn:
 		return "Power on " + c.Action.Node
+	case StartVM:
+		return "Start VM " + c.Action.ID
+	case ReturnVMs:
+		return "Migrate them back"
 	case MaintenanceOn:
 		return c.maintenance()
 	case MaintenanceOff:
@@ -75,8 +86,11 @@ func (c confirmation) Button() string {
 	return "Continue"
 }
 
-// Targets returns the nodes to choose from in a switchover.
+// Targets returns the nodes to choose from in a switchover, or the hosts for the start of a VM.
 func (c confirmation) Targets() []choice {
+	if c.Action.Kind == StartVM {
+		return c.hostChoices()
+	}
 	if c.Action.Kind != Switchover {
 		return nil
 	}

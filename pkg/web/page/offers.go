@@ -28,11 +28,17 @@ func (o offer) Link() string {
 	if o.Kind == Mute || o.Kind == Unmute {
 		query = url.Values{"id": {o.About}}
 	}
+	if o.Kind == StartVM {
+		query.Set("id", o.About)
+	}
 	return "/do/" + o.Kind + "?" + query.Encode()
 }
 
 // commandOffers returns the button that does the same as a command in the steps of a card, if it is offered now.
 func (v View) commandOffers(command string) []offer {
+	if offers := v.vmCommandOffers(command); offers != nil {
+		return offers
+	}
 	all := v.ClusterOffers()
 	for _, s := range v.Status.Services {
 		if strings.HasSuffix(command, " "+s.Name) {

@@ -34,7 +34,7 @@ type Action struct {
 	Text    string    // what will happen, in the words of the command line
 	Type    string    // word to type to confirm; empty if a button is enough
 	Problem string    // why the last attempt to confirm was not accepted
-	ID      string    // of the card that is muted
+	ID      string    // of the card that is muted, or of the VMs to start, with spaces between them
 	Shown   api.Shown // the state that the form was rendered for
 }
 
@@ -50,10 +50,12 @@ const (
 	Mute           = "mute"
 	Unmute         = "unmute"
 	PowerOn        = "power-on"
+	StartVM        = "vm-start"
+	ReturnVMs      = "vm-return"
 )
 
 // Actions lists the kinds of Action.
-var Actions = []string{Switchover, Drain, Undrain, MaintenanceOn, MaintenanceOff, DrillFailover, DrillRestore, Mute, Unmute, PowerOn}
+var Actions = []string{Switchover, Drain, Undrain, MaintenanceOn, MaintenanceOff, DrillFailover, DrillRestore, Mute, Unmute, PowerOn, StartVM, ReturnVMs}
 
 //go:embed templates
 var templateFiles embed.FS

@@ -13,6 +13,7 @@ import (
 type Query struct {
 	Search string // a part of the name or of the host's name, or the ID
 	Host   string // a node or host. The page also shows what its loss would mean
+	VM     string // the key of a VM whose details are shown
 	Show   string // one of the filters, or empty
 	Page   int    // counted from 0
 	// AllHosts shows a tile for each standalone host, even if there are many.
@@ -39,6 +40,7 @@ func ParseQuery(values url.Values) Query {
 	if page, err := strconv.Atoi(values.Get("page")); err == nil && page > 0 {
 		q.Page = page - 1
 	}
+	q.VM = core.Truncate(values.Get("vm"), maxBytes)
 	q.AllHosts = values.Get("hosts") == "all"
 	return q
 }
@@ -49,7 +51,7 @@ func (q Query) Link() string { return q.linkTo("vms") }
 // linkTo returns the address of a section of the page with this selection.
 func (q Query) linkTo(section string) string {
 	values := url.Values{}
-	for name, value := range map[string]string{"q": q.Search, "host": q.Host, "show": q.Show} {
+	for name, value := range map[string]string{"q": q.Search, "host": q.Host, "show": q.Show, "vm": q.VM} {
 		if value != "" {
 			values.Set(name, value)
 		}

@@ -42,6 +42,8 @@ type View struct {
 	Volumes     []Volume
 	Query       Query
 
+	state *core.State // for the selected VM; may be nil
+	at    core.Time
 	vms   *vmIndex      // see index
 	cards []status.Card // see allCards
 }
@@ -108,6 +110,8 @@ func NewView(node core.NodeName, snapshot api.Snapshot, features []status.Featur
 		History:   report.NewHistory(state.History, "", 0),
 		Pages:     web.Pages(state),
 		FrontEnds: map[string]bool{},
+		state:     state,
+		at:        snapshot.Facts.Now,
 	}
 	v.Incidents = notify.NewIncidentList(snapshot, v.Status, "", 0).Incidents
 	if roll := plan.CurrentRoll(state); roll.Active() {

@@ -37,6 +37,7 @@ type vmRow struct {
 	Key        string
 	ID         int
 	Name       string
+	Link       string // to its details
 	Service    string // empty if there is only one front-end
 	State      label
 	Host       string
@@ -137,7 +138,10 @@ var protectionLabels = map[opennebula.Protection]label{
 }
 
 func (v View) vmRow(m *vm) vmRow {
-	row := vmRow{Key: fmt.Sprint(m.Service, " ", m.ID), ID: m.ID, Name: m.Name, State: m.stateLabel(), Host: m.machine, IsOutdated: m.isOutdated}
+	row := vmRow{Key: m.key(), ID: m.ID, Name: m.Name, State: m.stateLabel(), Host: m.machine, IsOutdated: m.isOutdated}
+	details := v.Query
+	details.VM = row.Key
+	row.Link = details.linkTo("vm")
 	if len(v.Cloud.Readings) > 1 {
 		row.Service = m.Service
 	}

@@ -46,6 +46,9 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 	if a.Kind == page.PowerOn {
 		unknownNode = spec.Machine(node) == nil
 	}
+	if !unknownService && isForVMs(*a) { // its node is a host of OpenNebula, which keeponed checks
+		return describeForVMs(a)
+	}
 	if unknownService || unknownNode {
 		return errNoSuch
 	}
@@ -219,6 +222,9 @@ func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say 
 		if json.Unmarshal(line, &p) == nil && p.Text != "" {
 			say(p.Text)
 		}
+	}
+	if isForVMs(a) {
+		return s.changeVMs(ctx, token, a, onLine)
 	}
 	if a.Kind == page.DrillRestore {
 		var drilled volume.RestoreDrilled

@@ -25,6 +25,8 @@ type Cloud struct {
 
 // Site contains the objects and settings that have no life cycle.
 type Site struct {
+	Groups   string   // <GROUP> elements
+	VMGroups string   // <VM_GROUP> elements
 	VDCs     string   // <VDC> elements
 	Networks string   // <VNET> elements
 	Hooks    []string // templates by ID; empty: deleted

@@ -34,6 +34,10 @@ func (c *Cloud) Read(call Call) (result string, isReading bool) {
 		root, content = "DATASTORE_POOL", c.datastorePool()
 	case "one.hookpool.info":
 		root, content = "HOOK_POOL", c.hookPool()
+	case "one.grouppool.info":
+		root, content = "GROUP_POOL", c.Groups
+	case "one.vmgrouppool.info":
+		root, content = "VM_GROUP_POOL", c.VMGroups
 	case "one.vdcpool.info":
 		root, content = "VDC_POOL", c.VDCs
 	case "one.vnpool.info":
@@ -53,7 +57,7 @@ func (c *Cloud) Read(call Call) (result string, isReading bool) {
 
 // emptyDocuments contains the root elements for the objects that the model does not have.
 var emptyDocuments = map[string]string{
-	"one.clusterpool.info": "CLUSTER_POOL", "one.cluster.info": "CLUSTER", "one.vmgrouppool.info": "VM_GROUP_POOL",
+	"one.clusterpool.info": "CLUSTER_POOL", "one.cluster.info": "CLUSTER", "one.vrouterpool.info": "VROUTER_POOL",
 	"one.backupjobpool.info": "BACKUPJOB_POOL", "one.documentpool.info": "DOCUMENT_POOL",
 }
 
@@ -162,6 +166,7 @@ func (vm *VM) longForm() string {
 func (vm *VM) document(templates string, history []oned.Placement) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "<VM><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE>", vm.ID, vm.Name(), vm.State, vm.LCM)
+	fmt.Fprintf(&b, "<UID>%d</UID><GID>%[1]d</GID>", vm.Tenant)
 	fmt.Fprintf(&b, "<LAST_POLL>%d</LAST_POLL><STIME>%d</STIME>", seconds(vm.Heard), seconds(vm.Created))
 	if vm.Resched {
 		b.WriteString("<RESCHED>1</RESCHED>")

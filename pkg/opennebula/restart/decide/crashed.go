@@ -61,13 +61,14 @@ func (set *CrashSet) Admit(s *Inventory, isTracked func(vm int) bool) {
 		switch {
 		case !s.isListedOn(crash.VM, crash.Machine):
 			set.Closed = append(set.Closed, crash)
-		case isTracked(crash.VM):
+		case isTracked(crash.VM), s.isMigratingTo(crash.VM, crash.Machine):
 			postponed = append(postponed, crash)
 		default:
 			crash.Name = opennebula.AddName(nil, s.nameOf(crash.VM))[0]
 			crash.Noticed = s.At
 			set.Down = slices.DeleteFunc(set.Down, func(earlier opennebula.Crash) bool { return earlier.VM == crash.VM })
 			set.Down = append(set.Down, crash)
+			s.suspectAfterCrash(crash)
 		}
 	}
 	set.Fresh = postponed
@@ -82,6 +83,24 @@ func (s *Inventory) isListedOn(vm int, machine core.NodeName) bool {
 	}
 	isSource := vmstate.Of(d).Phase == vmstate.Migrating && vmstate.Previous(d).HostID == h.ID
 	return d.Last().HostID == h.ID || isSource
+}
+
+// isMigratingTo reports whether a machine is the target of the VM's migration. libvirt there logs most migrations that fail as
+// crashes, so its log counts only if the VM is still listed there afterwards.
+func (s *Inventory) isMigratingTo(vm int, machine core.NodeName) bool {
+	d := s.Details[vm]
+	return vmstate.Of(d).Phase == vmstate.Migrating && d.Last().HostID == s.HostOf(machine).ID
+}
+
+// wouldExhaustHostAgain reports whether the kernel of the VM's host has killed it for lack of memory, and the host has no room
+// yet. That kill has freed at most the VM's own size, so the host has room if as much again is unused.
+func (c vmCase) wouldExhaustHostAgain() bool {
+	hasBooted := c.own.Machine.Down > c.Crash.Noticed
+	if !c.Crash.LacksMemory || !c.isWhereItCrashed() || hasBooted || c.record.HasBegun() {
+		return false
+	}
+	hasRoom := c.own.Heard.After(c.Crash.At) && c.own.UnusedMemory() >= 2*c.details.Needs.Memory
+	return !hasRoom
 }
 
 func (c vmCase) isWhereItCrashed() bool { return c.own.Machine.Name == c.Crash.Machine }

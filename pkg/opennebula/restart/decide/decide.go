@@ -12,14 +12,19 @@
 //	storagefence.go  for which VMs a host that is cut off from Ceph counts as off
 //	writes.go        whether a host that is up may still write for a VM
 //	limit.go         limits the restarts of one VM
+//	suspects.go      finds and holds the VMs that may have caused a failure
+//	requests.go      the steps for `keepone vm start`
+//	rank.go          which VM comes first
 //	order.go         makes VMs wait for those with a higher priority
 //	place.go         chooses the hosts
+//	objections.go    why a host can't take a VM
 //	report.go        spreads the reports to OpenNebula over several passes
 //	hit.go           which VMs the loss of a host has hit
 //	assume.go        the same decisions for a loss that has not happened
 package decide
 
 import (
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
@@ -30,20 +35,25 @@ type Cause int
 
 // The causes.
 const (
-	HostLost Cause = 1 << iota // it has stopped with its host
-	ShutDown                   // keepone has shut it down because of an outage
-	Crashed                    // its process has died on a host that stayed up
+	HostLost  Cause = 1 << iota // it has stopped with its host
+	ShutDown                    // keepone has shut it down because of an outage
+	Crashed                     // its process has died on a host that stayed up
+	Requested                   // it is off, and only `keepone vm start` wants it to run
 
-	anyCause = HostLost | ShutDown | Crashed
+	anyCause = HostLost | ShutDown | Crashed | Requested
 )
 
 // Wanted is a VM that should run.
 type Wanted struct {
 	VM    int
 	Cause Cause
+	Since core.Time // when it went down. VMs with about the same time belong to one loss
+	From  string    // the host on which it went down, or empty if its cause does not say
+	// Request is the operator's request to start it, or nil. It may come with any cause.
+	Request *opennebula.StartRequest
 	// IsKnownOff means that an earlier pass has found that its user does not want it to run.
 	IsKnownOff bool
-	Crash      opennebula.Crash // with the cause crashed
+	Crash      opennebula.Crash // with the cause Crashed
 }
 
 // Plan contains the decision about each VM.
@@ -65,7 +75,7 @@ func Next(s *Inventory, vms []Wanted, known Records) (Plan, StartOrder) {
 	for _, w := range vms {
 		p[w.VM] = s.caseOf(w, known.of(w.VM, s.Now)).decide()
 	}
-	order := s.holdBack(p, known)
+	order := s.holdBack(p, vms, known)
 	s.Place(p, known, s.StartsPerHost)
 	keepStartFailures(p, known)
 	s.deferReports(p)

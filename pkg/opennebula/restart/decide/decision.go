@@ -23,16 +23,20 @@ type Decision struct {
 	state   string // the name of its row in the table of states
 	Outcome Outcome
 	Command vmstate.Command // to send in this pass
-	// WaitsFor and reason are set with the outcome waiting, and with keepsFailing.
+	// WaitsFor and Reason are set with the outcome Waiting, and with KeepsFailing.
 	WaitsFor opennebula.WaitsFor
 	Reason   string
 	Kind     opennebula.ReasonKind // of the reason, for the forecast. It may be empty
+	// NeedsRequest means that `keepone vm start` ends the wait.
+	NeedsRequest bool
 	// KeepsFailing means that the VM's starts have failed so often that the status names it, also during an attempt.
 	KeepsFailing bool
 
 	Moves  bool  // it needs another host, now or after its command
-	Target *Host // chosen by place
-	// otherwise replaces this decision if place finds no host. It is nil if the VM can't stay on its host.
+	Target *Host // chosen by Place
+	Choice
+	BreaksSoftRule bool // on Target
+	// otherwise replaces this decision if Place finds no host. It is nil if the VM can't stay on its host.
 	otherwise *Decision
 	// Hangs means that a driver may be waiting for a host that is off.
 	Hangs bool
@@ -48,6 +52,20 @@ type Decision struct {
 	IsDeferred bool
 }
 
+// Choice contains what limits or frees the choice of a VM's host, besides its own needs.
+type Choice struct {
+	Only string // the name of the only host that it may get, or empty
+	// IsMigration means that the VM runs, and leaves together with the other such VMs of the plan.
+	IsMigration bool
+	// KeepsSoftRules means that it rather stays where it is than break a rule of a soft VM group.
+	KeepsSoftRules bool
+
+	isByOperator bool // who has chosen the host, and so overrides VM groups and VDCs
+	avoidsVoters bool
+	lacksMemory  bool // the kernel has killed it, so OpenNebula's count of the allocated memory says too little
+}
+
+// WaitFor returns the decision to wait.
 func WaitFor(what opennebula.WaitsFor, format string, args ...any) Decision {
 	return Decision{Outcome: Waiting, WaitsFor: what, Reason: fmt.Sprintf(format, args...)}
 }

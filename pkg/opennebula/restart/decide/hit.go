@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 // IsHit reports whether a VM has stopped with the loss of its host, or was being migrated from there. heard is the
 // host's last heartbeat.
 func (s *Inventory) IsHit(vm int, d oned.Details, lost *Host, heard core.Time) bool {
+	d = s.WithoutFutureTimes(d)
 	phase := vmstate.Of(d).Phase
 	placement := d.Last()
 	down := s.Wall(lost.Machine.Down)
@@ -52,4 +54,20 @@ func hasFailedToResume(d oned.Details) bool {
 	// After any other action, the last placement may belong to an operation on a VM that is off.
 	beforeStart := []oned.Action{NoAction, oned.ActionPoweroff, oned.ActionPoweroffHard, oned.ActionMonitor}
 	return d.Last().Action == NoAction && slices.Contains(beforeStart, vmstate.Previous(d).Action)
+}
+
+// WithoutFutureTimes returns the details with each time that lies in the future replaced by one long ago. OpenNebula has recorded
+// such a time before this clock was set back, as an empty clock battery does in a blackout.
+func (s *Inventory) WithoutFutureTimes(d oned.Details) oned.Details {
+	future := cmp.Or(s.ReadAt, s.Now).Add(time.Second)
+	d.Placements = slices.Clone(d.Placements)
+	for i := range d.Placements {
+		p := &d.Placements[i]
+		for _, recorded := range []*time.Time{&p.Start, &p.Prolog, &p.Run, &p.RunEnd, &p.Epilog} {
+			if recorded.After(future) {
+				*recorded = time.Unix(1, 0)
+			}
+		}
+	}
+	return d
 }

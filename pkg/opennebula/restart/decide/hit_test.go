@@ -32,7 +32,7 @@ func TestTimerOfAVMRestartsWithEachChange(t *testing.T) {
 
 func TestOnlyVMsThatAreStillDownKeepTheirRecords(t *testing.T) {
 	known := Records{1: {}, 2: {}, 3: {}}
-	known.Remember(Plan{1: {Outcome: Waiting}, 2: {Outcome: RunsAgain}})
+	known.Remember(Plan{1: {Outcome: Waiting}, 2: {Outcome: RunsAgain}}, time.Time{})
 	if len(known) != 1 || known[1] == nil {
 		t.Errorf("%v", known)
 	}

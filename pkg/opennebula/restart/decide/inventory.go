@@ -15,13 +15,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
-// Response is what a hypervisor has said.
-type Response struct {
-	AskedAt time.Time
-	Domains libvirt.Domains // nil if it has not responded
-	Failure string          // why not
-}
-
 // MaxReason limits a message of another program in a reason.
 const MaxReason = 160
 
@@ -32,18 +25,24 @@ type Inventory struct {
 	Writes       opennebula.Writes
 	Now          time.Time // by the clock of this node, which is also OpenNebula's
 	At           core.Time // the same moment
+	ReadAt       time.Time // when the last details had been read. It may be zero
 	Started      time.Time // of the front-end. Operations that began before have lost their driver
 	History      []core.Event
-	Hosts        []*Host
+	Hosts        []*Host // replaces the offers of cloud.Inventory
 	Rules        map[int]oned.Rules
-	Asked        bool // the hosts have been queried for their running VMs
+	Tenants      map[int]oned.Tenant // nil if no VM of Details has one
+	Replicas     map[int][]int       // see oned.Client.Replicas
+	Asked        bool                // the hosts have been queried for their running VMs
 
-	Turned      time.Time // when the front-end's volume was last rolled back, restored or claimed; zero: never
-	Unconfirmed opennebula.Unconfirmed
-	Stopped     StoppedSet
-	Crashes     CrashSet
-	Restarts    RestartCounts
-	Order       StartOrder // before this pass. It is nil in a forecast
+	Turned         time.Time // when the front-end's volume was last rolled back, restored or claimed; zero: never
+	Unconfirmed    opennebula.Unconfirmed
+	Stopped        StoppedSet
+	Crashes        CrashSet
+	Restarts       map[int]int // within opennebula.RestartWindow, by VM
+	NewestRestarts map[int]opennebula.Restart
+	Suspects       opennebula.Suspects
+	LacksVoter     bool       // a member of keepone's cluster is away
+	Order          StartOrder // before this pass. It is nil in a forecast
 	// StartsPerHost limits the VMs that start on one host at the same time. With 0 the limit follows from each host's size.
 	StartsPerHost int
 	Requirements  RequirementResults // may be nil
@@ -67,6 +66,13 @@ type Host struct {
 	LoginsEndedAt time.Time
 }
 
+// Response is what a hypervisor has said.
+type Response struct {
+	AskedAt time.Time
+	Domains libvirt.Domains // nil if it has not responded
+	Failure string          // why not
+}
+
 // IsUp reports whether the host runs. Only OpenNebula knows that about a host without heartbeats.
 func (h *Host) IsUp() bool {
 	if h.Machine.Name != "" {
@@ -75,6 +81,7 @@ func (h *Host) IsUp() bool {
 	return h.State == oned.HostMonitored || h.State == oned.HostDisabled
 }
 
+// IsOff reports whether the host is proven off, or is cut off from Ceph.
 func (h *Host) IsOff() bool { return h.Machine.State == hoststate.Off }
 
 // lacks reports whether the host has responded, and has no process for the VM.
@@ -83,7 +90,7 @@ func (h *Host) lacks(vm int) bool { return h.Domains != nil && !h.Domains.Has(vm
 // Wall returns the wall clock at a cluster time. The result is too late if the whole cluster was off since.
 func (s *Inventory) Wall(t core.Time) time.Time { return s.Now.Add(-s.At.Sub(t)) }
 
-// EarliestWall is wall with the time that cluster time has skipped while the whole cluster was off. The result is too
+// EarliestWall is Wall with the time that cluster time has skipped while the whole cluster was off. The result is too
 // early if the leader's clock was behind.
 func (s *Inventory) EarliestWall(t core.Time) time.Time {
 	state := core.State{History: s.History}

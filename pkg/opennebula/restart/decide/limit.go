@@ -1,35 +1,31 @@
 package decide
 
 import (
-	"time"
-
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
-const (
-	MaxRestarts   = 5
-	RestartWindow = time.Hour
-	// BatchTime is how long restarts share one time in the row.
-	BatchTime = 30 * time.Second
-)
+// MaxRestarts limits how often one VM is restarted within opennebula.RestartWindow, because the VM may itself be the cause of its
+// crashes. Starts that fail have their own back-off, and the start after a power outage does not count.
+const MaxRestarts = 5
 
-// RestartCounts contains the number of restarts within restartWindow, by VM.
-type RestartCounts map[int]int
-
-// withinLimit replaces a decision to start a VM that has been restarted too often. OpenNebula is still told that the VM is
-// down, so that an operator can start it.
+// withinLimit withholds the start of a VM that has been restarted too often.
 func (c vmCase) withinLimit(d Decision) Decision {
-	wouldStart := d.Moves || d.Command.Starts()
-	if !wouldStart || c.record.hasBegun() || c.Restarts[c.VM] < MaxRestarts {
+	if c.record.HasBegun() || c.Restarts[c.VM] < MaxRestarts {
 		return d
 	}
-	byHand := "resume"
-	if c.own.IsOff() {
-		byHand = "resched"
+	instead := WaitFor(opennebula.ForOperator, "it has reached the limit of %d restarts in an hour, and keepone starts it when that hour is over", MaxRestarts)
+	return c.withholdStart(d, instead.because(opennebula.ReasonRestartLimit))
+}
+
+// withholdStart replaces a decision that leads to a start, unless an operator has requested that. OpenNebula is still told that
+// the VM is down.
+func (c vmCase) withholdStart(d, instead Decision) Decision {
+	leadsToStart := d.Moves || d.Command.Starts()
+	if !leadsToStart || c.Request != nil {
+		return d
 	}
-	instead := WaitFor(opennebula.ForOperator, "it has reached the limit of %d restarts in an hour. keepone starts it when that hour is over, "+
-		"and `onevm %s` does so at once", MaxRestarts, byHand).because(opennebula.ReasonRestartLimit)
+	instead.NeedsRequest = true
 	instead.Hangs = d.Hangs
 	if !d.Command.Starts() && d.Command != vmstate.ReportRunning {
 		instead.Command = d.Command

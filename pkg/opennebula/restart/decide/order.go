@@ -21,8 +21,10 @@ type StartOrder map[int]awaitedVM
 // awaitedVM is a VM with KEEPONE_WAIT that keepone is starting, or has just started.
 type awaitedVM struct {
 	Name     string
+	Tenant   int `json:",omitempty"`
 	Priority int
 	Wait     oned.StartWait
+	Down     core.Time `json:",omitempty"` // Wanted.Since. Version 0.5.0 has stored none
 	Due      core.Time `json:",omitempty"` // since then it could start; 0 while it waits for another VM
 	Started  bool      `json:",omitempty"` // it has needed a start, unlike a VM whose migration was interrupted
 	Ran      core.Time `json:",omitempty"` // when it was seen running
@@ -33,6 +35,8 @@ type awaitedVM struct {
 const (
 	// startTimeout is how long VMs wait for one that does not run yet, so that one VM can't keep the cloud down.
 	startTimeout = 5 * time.Minute
+	// sameLoss is how far apart two VMs may have gone down, and still belong to one loss.
+	sameLoss = 2 * time.Minute
 	// maxAwaitedName limits the name of a VM in the row and in reasons.
 	maxAwaitedName = 40
 )
@@ -61,7 +65,7 @@ func (a awaitedVM) reason() string {
 }
 
 // holdBack withdraws the starts that have to wait for a VM with a higher priority. It returns the order after this pass.
-func (s *Inventory) holdBack(p Plan, known Records) StartOrder {
+func (s *Inventory) holdBack(p Plan, vms []Wanted, known Records) StartOrder {
 	if s.Order == nil {
 		return nil
 	}
@@ -70,10 +74,13 @@ func (s *Inventory) holdBack(p Plan, known Records) StartOrder {
 		_, isPlanned := p[vm]
 		return awaited.Ran == 0 && !isPlanned
 	})
+	wanted := make(map[int]Wanted, len(vms))
+	for _, w := range vms {
+		wanted[w.VM] = w
+	}
 	for _, vm := range s.InOrder(p) {
-		first, mustWait := order.firstAbove(s.Details[vm].Needs.Priority, s.At)
-		hasBegun := known.of(vm, s.Now).hasBegun()
-		mustWait = mustWait && !hasBegun
+		first, mustWait := s.firstAwaited(order, wanted[vm])
+		mustWait = mustWait && !known.of(vm, s.Now).HasBegun() && wanted[vm].Request == nil
 		if d := p[vm]; mustWait && d.Command.Starts() {
 			d.Command = vmstate.None
 			d.Outcome = Waiting
@@ -82,6 +89,7 @@ func (s *Inventory) holdBack(p Plan, known Records) StartOrder {
 			p[vm] = d
 		}
 		if awaited, is := s.nextAwaited(vm, order, p[vm], mustWait); is {
+			awaited.Down = wanted[vm].Since
 			order[vm] = awaited
 		} else {
 			delete(order, vm)
@@ -90,15 +98,29 @@ func (s *Inventory) holdBack(p Plan, known Records) StartOrder {
 	return order
 }
 
-// firstAbove returns the awaited VM with the highest priority above the given one.
-func (o StartOrder) firstAbove(priority int, now core.Time) (first awaitedVM, found bool) {
-	for _, vm := range slices.Sorted(maps.Keys(o)) {
-		if awaited := o[vm]; awaited.Priority > priority && awaited.IsAwaited(now) {
+// firstAwaited returns the VM with the highest priority among those that a VM has to wait for.
+func (s *Inventory) firstAwaited(order StartOrder, w Wanted) (first awaitedVM, found bool) {
+	for _, vm := range slices.Sorted(maps.Keys(order)) {
+		awaited := order[vm]
+		isOfSameLoss := awaited.Down == 0 || awaited.Down.Sub(w.Since).Abs() <= sameLoss
+		if !awaited.IsAwaited(s.At) || !isOfSameLoss || !s.precedes(awaited.Tenant, awaited.Priority, w.VM) {
+			continue
+		}
+		if !found || awaited.Priority > first.Priority {
 			first, found = awaited, true
-			priority = awaited.Priority
 		}
 	}
 	return first, found
+}
+
+// WithCurrent returns the entry of a VM that runs, by its newest details. It returns false if no VM has to wait for it any more.
+func (a awaitedVM) WithCurrent(d oned.Details) (awaitedVM, bool) {
+	a.Tenant = d.Tenant
+	a.Priority = d.Needs.Priority
+	a.Wait = d.Needs.Wait
+	hasReported := a.Wait.ForReady && d.Ready && a.WasNotReady
+	a.WasNotReady = a.WasNotReady || !d.Ready
+	return a, !hasReported && a.Wait.Time > 0 && vmstate.Of(d).IsMeantToRun()
 }
 
 // nextAwaited returns the entry of a VM of the plan. It returns false if no VM has to wait for it.
@@ -118,6 +140,7 @@ func (s *Inventory) nextAwaited(vm int, order StartOrder, d Decision, mustWait b
 	case !has, awaited.Ran != 0:
 		awaited = awaitedVM{Name: core.Truncate(s.nameOf(vm), maxAwaitedName)}
 	}
+	awaited.Tenant = details.Tenant
 	awaited.Priority = details.Needs.Priority
 	awaited.Wait = details.Needs.Wait
 	awaited.Started = awaited.Started || d.Command.Starts() || vmstate.Of(details).Phase == vmstate.Booting

@@ -2,22 +2,12 @@ package decide
 
 import (
 	"cmp"
-	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
-
-// InOrder returns the VMs of the plan, those with the highest priority first.
-func (s *Inventory) InOrder(p Plan) []int {
-	return slices.SortedFunc(maps.Keys(p), func(a, b int) int {
-		return cmp.Or(cmp.Compare(s.Details[b].Needs.Priority, s.Details[a].Needs.Priority), cmp.Compare(a, b))
-	})
-}
 
 // placer chooses hosts as OpenNebula's scheduler would, because a migration does not check the scheduler's rules.
 type placer struct {
@@ -134,74 +124,114 @@ func newPlacer(s *Inventory, p Plan, known Records) placer {
 			placing.where[vm.ID] = vm.HostID
 		}
 	}
+	for vm, d := range p {
+		if d.IsMigration {
+			delete(placing.where, vm)
+		}
+	}
 	return placing
 }
 
 // choose returns the decision with a target, or with the reason why there is none.
 func (p placer) choose(vm int, d Decision) Decision {
-	var fitting []*Host
-	reason, rank := "no other host of its cluster is in use and responds", rankNone
-	details := p.Details[vm]
-	from := p.Host(details.Last().HostID)
-	for _, h := range p.Hosts {
-		hasFailedThere := d.otherwise != nil && p.records.of(vm, p.Now).hasFailedOn(h, p.Now)
-		if !h.IsPeerOf(from) || hasFailedThere {
-			continue
-		}
-		text, reached := p.objection(vm, &details, h)
-		if text == "" {
-			fitting = append(fitting, h)
-		} else if reached > rank {
-			reason, rank = text, reached
-		}
-	}
-	if len(fitting) == 0 && d.otherwise != nil {
-		return *d.otherwise
+	fitting, closest := p.fittingHosts(vm, d, !d.isByOperator)
+	if len(fitting) == 0 && p.Rules[vm].IsSoft && !d.KeepsSoftRules {
+		fitting, closest = p.fittingHosts(vm, d, false)
 	}
 	if len(fitting) == 0 {
-		d.Kind = kindOfRank[rank]
-		if !p.HostIsReturning || rank != rankNone { // otherwise the wait is too short to report
-			d.Outcome = Waiting
-			d.WaitsFor = waitsForRank(rank)
-			d.Reason = reason
-		}
-		if d.Command == vmstate.Migrate || d.Command == vmstate.ReportRunning {
-			d.Command = vmstate.None
-		}
-		return d
+		return p.withoutHost(vm, d, closest)
 	}
 	// The test of the login may be wrong, so it keeps no VM down.
 	if reached := slices.DeleteFunc(slices.Clone(fitting), func(h *Host) bool { return h.NoLogin }); len(reached) > 0 {
 		fitting = reached
 	}
-	together := p.together(vm)
+	together, needs := p.together(vm), p.Details[vm].Needs
 	d.Target = slices.MinFunc(fitting, func(a, b *Host) int {
 		roomA, roomB := p.offers[a.ID].Free, p.offers[b.ID].Free
 		return cmp.Or(
 			cmp.Compare(lacks(roomA, together), lacks(roomB, together)),
+			cmp.Compare(p.rivalsOn(vm, a.ID), p.rivalsOn(vm, b.ID)),
 			cmp.Compare(p.given[a.ID], p.given[b.ID]),
 			cmp.Compare(roomB.Memory, roomA.Memory),
 		)
 	})
-	offer, needs := p.offers[d.Target.ID], p.Details[vm].Needs
+	offer := p.offers[d.Target.ID]
 	offer.Free.Memory -= needs.Memory
 	offer.Free.CPU -= needs.CPU
 	offer.NUMA, _ = offer.NUMA.Reserve(needs.Topology)
 	offer.VMs = append(offer.VMs, vm)
 	p.where[vm] = d.Target.ID
 	p.given[d.Target.ID]++
+	d.BreaksSoftRule = p.Rules[vm].IsSoft && !p.groupAllows(vm, d.Target.ID)
 	return d
 }
 
-// waitsForRank returns what a VM waits for if the highest objection has this rank.
-func waitsForRank(rank int) opennebula.WaitsFor {
-	switch rank {
-	case rankCapacity:
-		return opennebula.ForCapacity
-	case rankRefused:
-		return opennebula.ForOperator
+// fittingHosts returns the hosts that can take the VM, and the objection of the host that came closest.
+func (p placer) fittingHosts(vm int, d Decision, keepsRules bool) (fitting []*Host, closest objection) {
+	closest.text = "no other host of its cluster is in use and responds"
+	if d.Only != "" {
+		closest.text = d.Only + " is not another host of its cluster that is in use and responds"
 	}
-	return opennebula.ForHost
+	details := p.Details[vm]
+	c := candidate{vm: vm, details: &details, Choice: d.Choice, from: p.Host(details.Last().HostID), keepsRules: keepsRules}
+	record := p.records.of(vm, p.Now)
+	for _, h := range p.Hosts {
+		hasFailedThere := d.otherwise != nil && !d.isByOperator && record.hasFailedOn(h, p.Now)
+		isExcluded := d.Only != "" && h.Name != d.Only
+		if !h.IsPeerOf(c.from) || hasFailedThere || isExcluded {
+			continue
+		}
+		found := p.objectionTo(c, h)
+		if found.text == "" {
+			fitting = append(fitting, h)
+		} else if found.rank > closest.rank {
+			closest = found
+		}
+	}
+	return fitting, closest
+}
+
+// withoutHost returns the decision for a VM that no host can take.
+func (p placer) withoutHost(vm int, d Decision, closest objection) Decision {
+	if d.IsMigration { // it stays, and counts there for the others
+		p.where[vm] = p.Details[vm].Last().HostID
+	}
+	if d.otherwise != nil && !d.isByOperator {
+		return *d.otherwise
+	}
+	d.Kind = kindOfRank[closest.rank]
+	if !p.HostIsReturning || closest.rank != rankNone { // otherwise the wait is too short to report
+		d.Outcome = Waiting
+		d.WaitsFor = waitsForRank(closest.rank)
+		d.Reason = closest.text
+	}
+	if d.Command == vmstate.Migrate || d.Command == vmstate.ReportRunning {
+		d.Command = vmstate.None
+	}
+	return d
+}
+
+// rivalsOn returns how many VMs on a host should not share it with the VM.
+func (p placer) rivalsOn(vm, host int) int {
+	count := 0
+	for _, rivals := range [][]int{p.Rules[vm].Apart, p.Replicas[vm]} {
+		for _, other := range rivals {
+			if on, isPlaced := p.where[other]; isPlaced && on == host && other != vm {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+// BreakingSoftRules returns those of some VMs whose soft VM groups do not allow their present hosts.
+func (s *Inventory) BreakingSoftRules(vms []int) []int {
+	soft := slices.DeleteFunc(slices.Clone(vms), func(vm int) bool { return !s.Rules[vm].IsSoft })
+	if len(soft) == 0 {
+		return nil
+	}
+	placing := newPlacer(s, nil, nil)
+	return slices.DeleteFunc(soft, func(vm int) bool { return placing.groupAllows(vm, s.Details[vm].Last().HostID) })
 }
 
 // together returns the size of the VM and of those that have to follow it to its new host.
@@ -222,76 +252,4 @@ func lacks(room, size oned.Size) int {
 		return 1
 	}
 	return 0
-}
-
-// The ranks of objections. That of the host which came furthest is the reason why a VM waits.
-const (
-	rankNone = iota
-	rankRequirements
-	rankNetwork
-	rankRules
-	rankCapacity
-	rankRefused
-)
-
-var kindOfRank = map[int]opennebula.ReasonKind{
-	rankNone:         opennebula.ReasonNoOtherHost,
-	rankRequirements: opennebula.ReasonRequirements,
-	rankNetwork:      opennebula.ReasonNetwork,
-	rankRules:        opennebula.ReasonVMGroup,
-	rankCapacity:     opennebula.ReasonCapacity,
-	rankRefused:      opennebula.ReasonOperator,
-}
-
-// IsPeerOf reports whether the host is another one with the same cluster and hypervisor.
-func (h *Host) IsPeerOf(other *Host) bool {
-	return h.ID != other.ID && h.Cluster == other.Cluster && h.Driver == other.Driver
-}
-
-// objection returns why the VM can't start on a peer of its host, or "".
-func (p placer) objection(vm int, d *oned.Details, h *Host) (text string, rank int) {
-	offer := p.offers[h.ID]
-	if offer == nil {
-		return "it is not in use", rankNone
-	}
-	for _, requirement := range d.Needs.Requirements {
-		switch met, err := p.Requirements.meets(offer, requirement); {
-		case err != nil:
-			return fmt.Sprintf("keepone can't evaluate its requirement %s: %s", core.Truncate(requirement, MaxReason/2), core.Truncate(err.Error(), MaxReason/2)), rankRequirements
-		case !met:
-			return "no other host meets its requirement " + core.Truncate(requirement, MaxReason), rankRequirements
-		}
-	}
-	if link := p.MissingLinks.For(d.Needs, h.ID); link != "" {
-		return "no host that it may use has the network interface " + link, rankNetwork
-	}
-	if !p.groupAllows(vm, h.ID) {
-		return "its VM group allows no other host", rankRules
-	}
-	_, lackInNUMA := offer.NUMA.Reserve(d.Needs.Topology)
-	switch refused := p.records.of(vm, p.Now).RefusedHosts[h.ID]; {
-	case offer.Free.Memory < d.Needs.Memory:
-		return "no host that it may use has enough free memory", rankCapacity
-	case offer.Free.CPU < d.Needs.CPU:
-		return "no host that it may use has enough free CPU", rankCapacity
-	case lackInNUMA != "":
-		return "no host that it may use has enough free " + lackInNUMA, rankCapacity
-	case refused.isRecent(p.Now):
-		return refused.Text, rankRefused
-	}
-	return "", rankNone
-}
-
-// groupAllows reports whether the rules of the VM's group allow the host.
-func (p placer) groupAllows(vm, host int) bool {
-	rules := p.Rules[vm]
-	placed := func(other int) bool { _, is := p.where[other]; return is && other != vm }
-	there := func(other int) bool { return placed(other) && p.where[other] == host }
-	switch {
-	case len(rules.Only) > 0 && !slices.Contains(rules.Only, host), slices.Contains(rules.Never, host), slices.ContainsFunc(rules.Apart, there):
-		return false
-	case slices.ContainsFunc(rules.With, placed):
-		return slices.ContainsFunc(rules.With, there)
-	}
-	return true
 }

@@ -9,6 +9,7 @@ import (
 
 // Record is what a Restarter remembers between passes about a wanted VM.
 type Record struct {
+	FirstHost string // on which it was found
 	state     string
 	host      int
 	placed    time.Time // the start of its present placement
@@ -27,7 +28,8 @@ type Record struct {
 	Attempts   attempts
 	// startFailure is the reason that the status gives for its failed starts. It may be empty.
 	startFailure string
-	Cut          bool // the clients of its disks were cut off, or that has failed
+	stuckSince   time.Time // zero unless it is requested, and waits
+	Cut          bool      // the clients of its disks were cut off, or that has failed
 
 	StoppedIncoming bool // in its present state
 
@@ -36,8 +38,8 @@ type Record struct {
 	RefusedCommand Refusal         // any other command in the present state
 }
 
-// hasBegun reports whether keepone has already tried to start the VM.
-func (v Record) hasBegun() bool { return v.Started || v.Attempts.count > 0 }
+// HasBegun reports whether keepone has already tried to start the VM.
+func (v Record) HasBegun() bool { return v.Started || v.Attempts.count > 0 }
 
 // Refusal is OpenNebula's reason for refusing a command.
 type Refusal struct {
@@ -65,6 +67,9 @@ func (all Records) of(vm int, now time.Time) Record {
 func (all Records) Observe(s *Inventory, vms []Wanted) {
 	for _, w := range vms {
 		record := all.track(s, w.VM)
+		if w.Request == nil || record.stuckSince.Before(s.Wall(w.Request.At)) {
+			record.stuckSince = time.Time{}
+		}
 		if w.Cause == ShutDown && s.Stopped.Due != 0 {
 			record.noteShutdown(s.caseOf(w, *record))
 		}
@@ -72,14 +77,20 @@ func (all Records) Observe(s *Inventory, vms []Wanted) {
 }
 
 // Remember records the decisions of a pass, and drops the VMs that run again or are not wanted any more.
-func (all Records) Remember(p Plan) {
+func (all Records) Remember(p Plan, now time.Time) {
 	for vm, record := range all {
 		decided, isPlanned := p[vm]
-		switch {
-		case !isPlanned, decided.Outcome == RunsAgain:
+		if !isPlanned || decided.Outcome == RunsAgain {
 			delete(all, vm)
-		case decided.KeepsFailing:
+			continue
+		}
+		if decided.KeepsFailing {
 			record.startFailure = decided.Reason
+		}
+		if !decided.isStuck() {
+			record.stuckSince = time.Time{}
+		} else if record.stuckSince.IsZero() {
+			record.stuckSince = now
 		}
 	}
 }
@@ -88,7 +99,7 @@ func (all Records) Remember(p Plan) {
 func (all Records) track(s *Inventory, vm int) *Record {
 	record := all[vm]
 	if record == nil {
-		record = &Record{failedHosts: map[int]hostFailure{}, RefusedHosts: map[int]Refusal{}}
+		record = &Record{FirstHost: s.Details[vm].Last().Host, failedHosts: map[int]hostFailure{}, RefusedHosts: map[int]Refusal{}}
 		all[vm] = record
 	}
 	d := s.Details[vm]

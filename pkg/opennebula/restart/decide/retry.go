@@ -91,14 +91,14 @@ func (c vmCase) startHere(command vmstate.Command) Decision {
 		if refusal := ssh.RefusalIn(ssh.Explain(cause)); refusal != nil { // ssh begins that message with a row of signs
 			cause = "the login there fails, because " + refusal.Error()
 		}
-		d = WaitFor(opennebula.ForOperator, "it does not start on %s: %s. keepone keeps trying%s",
-			c.own.Name, core.Truncate(cause, MaxReason), adviceToTryNow(command))
+		d = WaitFor(opennebula.ForOperator, "it does not start on %s: %s. keepone keeps trying", c.own.Name, core.Truncate(cause, MaxReason))
+		d.NeedsRequest = isRetry(command)
 		if stays := c.whyItStays(); stays != "" {
 			d.Reason += ". " + stays
 		}
 		d.KeepsFailing = true
 	}
-	if !isRetry(command) || c.record.Attempts.isDue(c.Now) {
+	if !isRetry(command) || c.record.Attempts.isDue(c.Now) || c.isRequestedAgain() {
 		d.Command = command
 	}
 	return d
@@ -119,18 +119,15 @@ func keepStartFailures(p Plan, known Records) {
 	}
 }
 
-func adviceToTryNow(command vmstate.Command) string {
-	if !isRetry(command) {
-		return ""
-	}
-	return ", and `onevm " + string(command) + "` tries at once"
-}
-
 // startHereOrElsewhere returns the decision for a VM that its host does not run. If place finds no other host, it uses
 // the decision in otherwise.
 func (c vmCase) startHereOrElsewhere() Decision {
-	here := c.startHere(c.state.HostUp)
-	if !c.mayLeaveLiveHost() {
+	here, mustLeave := c.refuseOwnHost()
+	if !mustLeave {
+		here = c.startHere(c.state.HostUp)
+	}
+	hasFailedHere := c.record.Attempts.count > 0 && !c.details.Needs.NoRestart
+	if (!mustLeave && !hasFailedHere) || !c.mayLeaveLiveHost() {
 		return here
 	}
 	// The commands for a host that is off lead to UNKNOWN, and from there to another host.
@@ -143,12 +140,29 @@ func (c vmCase) startHereOrElsewhere() Decision {
 	return d
 }
 
-// mayLeaveLiveHost reports whether an attempt on the VM's host has failed, and the VM could run on another one.
+// refuseOwnHost returns the decision for a VM that must not start on its host, unless it gets another one.
+func (c vmCase) refuseOwnHost() (d Decision, refuses bool) {
+	switch {
+	case c.chosenHost() != "" && c.chosenHost() != c.own.Name:
+		d = WaitFor(opennebula.ForOperator, "it can't leave %s", c.own.Name)
+	case c.Request == nil && c.wouldExhaustHostAgain():
+		d = WaitFor(opennebula.ForCapacity, "the kernel of %s has killed it for lack of memory, and could kill another VM if it started there again", c.own.Name)
+		d.NeedsRequest = true
+	default:
+		return Decision{}, false
+	}
+	if obstacle, isTied := c.waitForObstacle(); isTied {
+		d.Reason += ". No other host can run it, because " + obstacle.Reason
+	} else if stays := c.whyItStays(); stays != "" {
+		d.Reason += ". " + stays
+	}
+	return d, true
+}
+
+// mayLeaveLiveHost reports whether the VM could run on another host, although its own one is up.
 func (c vmCase) mayLeaveLiveHost() bool {
 	tried := c.record.Attempts
 	switch {
-	case tried.count == 0, c.details.Needs.NoRestart:
-		return false
 	case c.state.HasDriver(), tried.mayHaveDriver, c.record.Unanswered: // I3: only its own hypervisor refuses a second copy
 		return false
 	case c.whyItStays() != "": // I3

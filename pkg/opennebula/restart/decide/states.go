@@ -20,14 +20,15 @@ var states = []struct {
 	{"crash-is-over", Crashed, vmCase.isCrashOver, leaveOff},
 	{"operation-fails", Crashed, vmCase.hasDriverAfterCrash, vmCase.watchOperation},
 	{"off-by-user", HostLost | Crashed, vmCase.isOffByUser, leaveOff},
-	{"unconfirmed", HostLost | Crashed, vmCase.isUnconfirmed, vmCase.waitForConfirmation}, // I3
+	{"not-startable", Requested, vmCase.isNotStartable, vmCase.refuseState},
+	{"unconfirmed", HostLost | Crashed | Requested, vmCase.isUnconfirmed, vmCase.waitForConfirmation}, // I3
 	{"stays-off", HostLost | Crashed, vmCase.isLeftOff, vmCase.finishOperation},
 
 	// The shutdown has left it in the middle of something, or on a host that the restart does not cover.
 	{"host-not-covered", ShutDown, vmCase.isOnUncoveredDeadHost, vmCase.waitForUncoveredHost},
 	{"shutdown-interrupted", ShutDown, vmCase.hasLostHostDuringShutdown, vmCase.finishOnDeadHost},
 	{"busy-while-off", ShutDown, vmCase.isBusyWhileOff, vmCase.waitForOperation},
-	{"other-hypervisor", ShutDown, vmCase.hasOtherHypervisor, vmCase.startWithoutLibvirt},
+	{"other-hypervisor", ShutDown | Requested, vmCase.hasOtherHypervisor, vmCase.startWithoutLibvirt},
 	{"migration-stopped", ShutDown, vmCase.hasStayedOnSource, failOperation},
 
 	// It is meant to run.
@@ -46,6 +47,8 @@ var restraints = []struct {
 	apply  func(vmCase, Decision) Decision
 }{
 	{HostLost | Crashed, vmCase.withinLimit},
+	{HostLost | Crashed, vmCase.unlessSuspect}, // I10
+	{anyCause, vmCase.withChoice},
 	{ShutDown, vmCase.afterShutdown},
 	{ShutDown, vmCase.unlessDoubtful}, // I3
 	{anyCause, vmCase.withoutRefusedCommand},
@@ -85,7 +88,7 @@ func (c vmCase) isOffByUser() bool {
 }
 
 func (c vmCase) waitForConfirmation() Decision {
-	if c.details.Needs.NoRestart {
+	if c.details.Needs.NoRestart && c.Request == nil {
 		return Decision{Outcome: LeftOff}
 	}
 	return WaitFor(opennebula.ForOperator, "OpenNebula's record of it is older than the rollback or restore, and no host has confirmed that record since")

@@ -1,0 +1,90 @@
+package decide
+
+import (
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// This file keeps a VM that harms its host from being carried from host to host (I10). keepone can't tell which of several VMs
+// is the cause, so each one that it has started there shortly before is a suspect, and the operator decides.
+
+// SuspectAfterLoss makes a VM a suspect if keepone had started it on its host shortly before that host's last heartbeat.
+// wasStarting means that the VM was still wanted then, so that no restart of it is recorded yet.
+func (s *Inventory) SuspectAfterLoss(vm int, lost *Host, heard core.Time, wasStarting bool) {
+	var sinceStart time.Duration
+	last, restart := s.Details[vm].Last(), s.NewestRestarts[vm]
+	switch {
+	case wasStarting && last.HostID == lost.ID && !last.Run.IsZero():
+		sinceStart = s.Wall(heard).Sub(last.Run)
+	case restart.To == lost.Name:
+		sinceStart = max(heard.Sub(restart.At), 0) // it has run there, although it was recorded after the last heartbeat
+	default:
+		return
+	}
+	if sinceStart >= 0 && sinceStart < opennebula.Probation {
+		s.Suspects[vm] = opennebula.Suspicion{Host: lost.Name}
+	}
+}
+
+// suspectAfterCrash makes suspects of the other VMs that keepone has started on a host shortly before a VM died there.
+func (s *Inventory) suspectAfterCrash(crash opennebula.Crash) {
+	h := s.HostOf(crash.Machine)
+	for vm, restart := range s.NewestRestarts {
+		_, isSuspect := s.Suspects[vm]
+		isNeighbor := vm != crash.VM && restart.To == h.Name && slices.Contains(h.VMs, vm)
+		wasThereFirst := s.Wall(restart.At).Before(crash.At)
+		if isNeighbor && wasThereFirst && s.IsOnProbation(vm) && !isSuspect {
+			s.Suspects[vm] = opennebula.Suspicion{Host: h.Name, Victim: crash.Name, Until: s.At.Add(opennebula.SuspicionTime)}
+		}
+	}
+}
+
+// IsOnProbation reports whether keepone has restarted the VM so recently that a failure on its host would make it a suspect.
+func (s *Inventory) IsOnProbation(vm int) bool {
+	restart, isKnown := s.NewestRestarts[vm]
+	return isKnown && s.At.Sub(restart.At) < opennebula.Probation
+}
+
+// SuspectsAfter returns the suspects once a plan is carried out. One that is down stays a suspect until it runs.
+func (s *Inventory) SuspectsAfter(p Plan) opennebula.Suspects {
+	after := opennebula.Suspects{}
+	for vm, suspicion := range s.Suspects {
+		decided, isWanted := p[vm]
+		switch {
+		case isWanted && !decided.IsOver():
+			suspicion.Until = 0
+			after[vm] = suspicion
+		case !isWanted && suspicion.Until != 0:
+			after[vm] = suspicion
+		}
+	}
+	return after
+}
+
+// unlessSuspect withholds the start of a suspect.
+func (c vmCase) unlessSuspect(d Decision) Decision {
+	suspicion, isSuspect := c.Suspects[c.VM]
+	if !isSuspect {
+		return d
+	}
+	return c.withholdStart(d, WaitFor(opennebula.ForOperator, "%s", suspicion.Text()).because(opennebula.ReasonSuspect))
+}
+
+// withChoice adds what limits the choice of the VM's host.
+func (c vmCase) withChoice(d Decision) Decision {
+	if !d.Moves {
+		return d
+	}
+	if host := c.chosenHost(); host != "" {
+		d.Choice = Choice{Only: host, isByOperator: true}
+		return d
+	}
+	_, isSuspect := c.Suspects[c.VM]
+	hasCrashedAgain := c.Cause == Crashed && c.IsOnProbation(c.VM)
+	d.avoidsVoters = c.LacksVoter && (isSuspect || hasCrashedAgain)
+	d.lacksMemory = c.Crash.LacksMemory
+	return d
+}
