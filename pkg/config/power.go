@@ -64,7 +64,7 @@ func powerSettings(p *core.PowerSpec) settingTable {
 		{
 			key: "guests_limit", example: `"5m"`,
 			field:  durationField{to: &p.GuestsLimit, byDefault: 2 * time.Minute},
-			about:  "Timeout for shutting down the VMs. The remaining ones are powered off",
+			about:  "Timeout for shutting down the VMs. On battery the remaining ones are powered off, and otherwise the shutdown is cancelled",
 			effect: EffectAtOnce,
 		},
 		{

@@ -111,6 +111,8 @@ type Shutdown struct {
 	Since core.Time // of Step
 	Waits string    `json:",omitempty"`
 	Force bool      `json:",omitempty"` // do not wait for the charge
+	// Cancelled means that a VM did not shut down on mains power. The services were not stopped.
+	Cancelled bool `json:",omitempty"`
 	// GivenUp lists the UPSes for which some node has waited long enough, so that a new leader does not wait again.
 	GivenUp map[string]Doubt `json:",omitempty"`
 

@@ -118,6 +118,7 @@ func beginShutdown(row *plan.Power, wall time.Time, now core.Time) {
 	o.By = ""
 	o.Drill = false
 	o.Force = false
+	o.Cancelled = false
 	o.GivenUp = nil
 	o.Notes = nil
 	beginStep(o, plan.StepHold, now)

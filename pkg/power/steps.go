@@ -38,8 +38,9 @@ type shutdownStep struct {
 
 // shutdownSteps lists the steps in their order. When a step times out, the report says so and the next one begins.
 //
-// There are three other transitions. A drill goes from noout to ceph. The return of mains power or `keepone power on`
-// leads from the steps of the shutdown to charge. A low battery leads from the steps of the start to hold.
+// There are four other transitions. A drill goes from noout to ceph. The return of mains power or `keepone power on`
+// leads from the steps of the shutdown to charge. A low battery leads from the steps of the start to hold. On mains power
+// a VM that does not shut down leads from stop-guests to start-services.
 var shutdownSteps = []shutdownStep{
 	{plan.StepHold, fixed(holdTimeout), (*Controller).hold},
 	{plan.StepStopVMs, stopVMsTimeout, (*Controller).stopVMs},
@@ -148,6 +149,8 @@ func finishShutdown(p poll, wall time.Time) core.Event {
 func report(o *plan.Shutdown, down string, wall time.Time) core.Event {
 	headline, stopped := "the cluster is running again", "it was stopped"
 	switch {
+	case o.Cancelled:
+		headline, stopped = "the shutdown is cancelled", "it has lasted"
 	case down != "":
 		headline, stopped = "the cluster has started only in part", down+". It has been stopped"
 	case o.Drill:

@@ -25,7 +25,7 @@ const (
 	waitingVMsTime = 30 * time.Second
 )
 
-// guestsLimit returns how long the VMs may take to shut down before they are powered off.
+// guestsLimit returns how long the VMs may take to shut down.
 func guestsLimit(state *core.State) time.Duration {
 	if state.Spec.Power == nil {
 		return defaultVMsTimeout
@@ -45,22 +45,51 @@ func powerRowOf(state *core.State) opennebula.RowVersion {
 	return opennebula.RowVersion{Table: name, Key: plan.Key, Version: state.Rows(name)[plan.Key].Version}
 }
 
-// stopVMs is the step stop-guests.
+// racesBattery reports whether a shutdown has to finish before a battery is empty. Only then may a guest lose its power (I10).
+// A low battery replaces a drill by a real shutdown.
+func racesBattery(p poll) bool {
+	isOnBattery := len(p.row.UPSes) > 0
+	return p.shutdown.By == "" || (isOnBattery && !p.shutdown.Drill)
+}
+
+// stopVMs is the step stop-guests. On mains power it cancels the shutdown if a VM may still run after guests_limit.
 func (s *Controller) stopVMs(ctx context.Context, p poll) step.Result {
-	o := p.shutdown
 	if !hasFrontEnd(p.state) {
 		return step.Done()
 	}
-	if err := s.moveVMsIntoTable(ctx, o); err != nil {
-		return step.WaitFor(err)
+	isOverdue := p.elapsed > guestsLimit(p.state)
+	found, err := s.stopRound(ctx, p, isOverdue && racesBattery(p))
+	result := step.WaitFor(err)
+	if err == nil {
+		result = awaitVMs(p, found)
 	}
-	round := opennebula.StopVMs{Began: o.Since, Hard: p.elapsed > guestsLimit(p.state), Basis: powerRowOf(p.state)}
+	switch {
+	case result.IsDone():
+		addNotes(p.shutdown, stopNotes(found)...)
+	case isOverdue && !racesBattery(p):
+		cancelShutdown(p, cancelNote(found, result.Reason))
+		return step.Record()
+	}
+	return result
+}
+
+// stopRound sends the requests that are due. With hard, it powers off the VMs that have ignored theirs.
+func (s *Controller) stopRound(ctx context.Context, p poll, hard bool) (opennebula.Stopping, error) {
+	if err := s.moveVMsIntoTable(ctx, p.shutdown); err != nil {
+		return opennebula.Stopping{}, err
+	}
+	round := opennebula.StopVMs{Began: p.shutdown.Since, Hard: hard, Basis: powerRowOf(p.state)}
 	found, err := step.Call[opennebula.Stopping](ctx, s.Daemon, opennebula.MethodStopVMs, round)
 	if err != nil {
-		return step.WaitFor(err)
+		return opennebula.Stopping{}, err
 	}
 	state := s.Cluster.State()
-	copyStopped(&state, o)
+	copyStopped(&state, p.shutdown)
+	return found, nil
+}
+
+// awaitVMs returns what the shutdown waits for after a round.
+func awaitVMs(p poll, found opennebula.Stopping) step.Result {
 	switch {
 	case len(found.Running) > 0:
 		return step.Wait("%s", leftVMsText(found.Running))
@@ -68,9 +97,36 @@ func (s *Controller) stopVMs(ctx context.Context, p poll) step.Result {
 		return step.Wait("waiting until %s responds, because only the front-end reaches the standalone hosts", found.AwaitedFrontEnds[0])
 	case len(found.AwaitedHosts) > 0:
 		return step.Wait("libvirt on %s does not respond", found.AwaitedHosts[0])
+	case racesBattery(p) || p.shutdown.Drill:
+		return step.Done()
 	}
-	addNotes(o, stopNotes(found)...)
+	// I10: the VMs that got no request would lose their power with their node.
+	if len(found.WithTPM) > 0 {
+		return step.Wait("only the front-end can shut down %s with its TPM", vmsText(found.WithTPM))
+	}
+	for _, host := range found.SilentHosts {
+		if node, _ := opennebula.MachineOf(p.state, host); p.view.Nodes[node].Live == core.LiveOnline {
+			return step.Wait("libvirt on %s does not respond", host)
+		}
+	}
 	return step.Done()
+}
+
+// cancelNote returns why a shutdown is cancelled, and what the operator can do.
+func cancelNote(found opennebula.Stopping, waitsFor string) string {
+	if len(found.Running) == 0 {
+		return "Some VMs may still run after guests_limit: " + waitsFor
+	}
+	return "Still running after guests_limit: " + vmsText(found.Running) + ". On mains power keepone forces no guest off. " +
+		"Stop such a VM yourself or raise guests_limit, and repeat the command. If its guest shuts down later, start it with `onevm resume`"
+}
+
+// cancelShutdown undoes a shutdown that has stopped nothing but VMs.
+func cancelShutdown(p poll, note string) {
+	p.shutdown.Cancelled = true
+	p.shutdown.Hosts = nil // none has lost its power
+	addNotes(p.shutdown, note)
+	beginStep(p.shutdown, plan.StepServices, p.now)
 }
 
 // copyStopped copies the recorded VMs into the shutdown, for its report.

@@ -62,7 +62,7 @@ func (g *vmRig) state() *core.State { return new(g.cluster.State()) }
 
 func (g *vmRig) poll(name plan.Step, elapsed time.Duration) poll {
 	g.shutdown.Step = name
-	return poll{state: g.state(), shutdown: &g.shutdown, elapsed: elapsed}
+	return poll{state: g.state(), row: &plan.Power{}, shutdown: &g.shutdown, elapsed: elapsed}
 }
 
 func (g *vmRig) stop(elapsed time.Duration) step.Result {

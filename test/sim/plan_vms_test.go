@@ -54,7 +54,7 @@ func (p played) wantInReport(text string) {
 
 // With OpenNebula's 15 driver threads, the 16 guests that ignore ACPI would keep all others from being asked.
 func TestAllVMsAreAskedAtOnce(t *testing.T) {
-	p := play(t, "plans\nhosts 1\nguests 10\nprefer one n2\nat 20s ask-power-drill\nrun 130s", eachVM(func(g *simVM) {
+	p := play(t, "plans\nhosts 1\nguests 10\nprefer one n2\nat 20s battery-low for 150s\nrun 6m", eachVM(func(g *simVM) {
 		g.isSlow, g.ignoresACPI = true, g.ID < 16
 	}))
 	for vm := 16; vm < len(p.cloud.vms); vm++ {
@@ -65,6 +65,20 @@ func TestAllVMsAreAskedAtOnce(t *testing.T) {
 	}
 	p.wantInReport("did not shut down within guests_limit: VM 0, 1, 2, 3, 4 and 11 more")
 	p.wantVMsBack()
+}
+
+// No battery is running out, so the guest that ignores ACPI keeps its process.
+func TestSlowGuestCancelsAShutdownOnMains(t *testing.T) {
+	for _, command := range []string{"ask-power-drill", "ask-power-off"} {
+		t.Run(command, func(t *testing.T) {
+			p := play(t, "plans\nguests 2\nprefer one n2\nat 20s "+command+"\nrun 4m", eachVM(func(g *simVM) { g.ignoresACPI = g.ID == 3 }))
+			p.never(0, eventVM, "is powered off", "the mains are fine")
+			p.never(0, eventShutdown, "", "a VM still runs")
+			p.wantInReport("the shutdown is cancelled")
+			p.wantInReport("Still running after guests_limit: VM 3.")
+			p.wantVMsBack()
+		})
+	}
 }
 
 // The hosts boot, and OpenNebula has their VMs as RUNNING or as powered off by its monitoring, just as after a crash.
