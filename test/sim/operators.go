@@ -33,6 +33,8 @@ func (d *daemon) newRequests() *requests.Server {
 		Call:  d.callMember,
 	}
 	d.frontEnd = d.newFrontEndJobs(s)
+	d.frontEnd.Fencer.Prober = vmProber{d.n.w.cloud, d.n}
+	d.frontEnd.Fencer.ReadTraces = readTraces
 	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd.Setup, OnBattery: plan.UPSesOnBattery, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
 		List: d.listBackups, WriteBack: d.writeBack,

@@ -32,6 +32,14 @@ type tag struct{ protocol, vlan uint16 }
 // OnBridge returns the endpoint of a bridge that is itself part of the network.
 func OnBridge(bridge string) Endpoint { return Endpoint{link: bridge, isPlain: true} }
 
+// OnDevice returns the endpoint of an interface that carries a network, with the VLAN as a tag unless that is 0.
+func OnDevice(device string, vlan int) Endpoint {
+	if vlan == 0 {
+		return Endpoint{link: device}
+	}
+	return Endpoint{link: device, tag: tag{protocol: unix.ETH_P_8021Q, vlan: uint16(vlan)}, receives: uint16(vlan)}
+}
+
 // OnProbePort returns the endpoint of a link that exists only for requests, and sets the link up. It first
 // disconnects the link from this machine's network stack, because the network's hosts must not gain access to the
 // machine. It returns ErrNoLink if the link does not exist.

@@ -33,7 +33,7 @@ func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.Har
 
 // FindDuplicate is like the function FindDuplicate, for the endpoint's network.
 func (e Endpoint) FindDuplicate(ctx context.Context, addr netip.Addr) (net.HardwareAddr, error) {
-	return e.findClaimant(ctx, addr.Unmap(), nil, claimant, func(link *net.Interface, addr netip.Addr) []byte {
+	return e.findClaimant(ctx, addr.Unmap(), toExpectedFirst(nil), claimant, func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arpProbe(link.HardwareAddr, addr)
 		}
@@ -53,18 +53,33 @@ func Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) 
 
 // Reaches is like the function Reaches, for the endpoint's network.
 func (e Endpoint) Reaches(ctx context.Context, addr netip.Addr) (bool, error) {
-	return e.reaches(ctx, addr, nil, claimant)
+	return e.reaches(ctx, addr, toExpectedFirst(nil), claimant)
 }
 
 // ReachesAt is like Reaches, but queries the expected hardware address before it queries all hosts. An old holder with the
 // same hardware address would respond to a broadcast, and the switches would then send it the service's traffic.
 // Only a response counts, because a service that receives nothing still announces its address.
 func (e Endpoint) ReachesAt(ctx context.Context, addr netip.Addr, expected net.HardwareAddr) (bool, error) {
-	return e.reaches(ctx, addr, expected, responder)
+	return e.reaches(ctx, addr, toExpectedFirst(expected), responder)
 }
 
-func (e Endpoint) reaches(ctx context.Context, addr netip.Addr, expected net.HardwareAddr, sender senderOf) (bool, error) {
-	mac, err := e.findClaimant(ctx, addr.Unmap(), expected, sender, func(link *net.Interface, addr netip.Addr) []byte {
+// RespondsAs reports whether the host with a hardware address responds for addr. Another host with addr does not count. No
+// request is a broadcast, to which a switch with ARP suppression would respond from its cache.
+func (e Endpoint) RespondsAs(ctx context.Context, addr netip.Addr, expected net.HardwareAddr) (bool, error) {
+	if len(expected) != len(ethernet.Broadcast) {
+		return false, fmt.Errorf("probe %s on %s: %w", addr, e.link, errAddress)
+	}
+	toExpected := func(toAll []byte) [][]byte { return slices.Repeat([][]byte{addressedTo(expected, toAll)}, probes) }
+	return e.reaches(ctx, addr, toExpected, func(frame []byte, addr netip.Addr) net.HardwareAddr {
+		if !slices.Equal(claimant(frame, addr), expected) {
+			return nil
+		}
+		return expected
+	})
+}
+
+func (e Endpoint) reaches(ctx context.Context, addr netip.Addr, frames framesOf, sender senderOf) (bool, error) {
+	mac, err := e.findClaimant(ctx, addr.Unmap(), frames, sender, func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arpRequest(link.HardwareAddr, e.sourceAddress(link, addr), addr)
 		}
@@ -84,10 +99,10 @@ func ownAddress(link *net.Interface, addr netip.Addr) netip.Addr {
 	return netip.IPv4Unspecified()
 }
 
-// findClaimant sends a request up to three times, and returns the hardware address of the first host
-// that responds for addr, or nil. If a hardware address is expected, it first sends the request there.
+// findClaimant sends the frames of a request, and returns the hardware address of the first host
+// that responds for addr, or nil.
 func (e Endpoint) findClaimant(
-	ctx context.Context, addr netip.Addr, expected net.HardwareAddr, sender senderOf, request func(*net.Interface, netip.Addr) []byte,
+	ctx context.Context, addr netip.Addr, frames framesOf, sender senderOf, request func(*net.Interface, netip.Addr) []byte,
 ) (net.HardwareAddr, error) {
 	link, err := net.InterfaceByName(e.link)
 	if err != nil {
@@ -104,7 +119,7 @@ func (e Endpoint) findClaimant(
 	if frame == nil {
 		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, errAddress)
 	}
-	who, err := probe(ctx, conn, attempts(e.tagged(frame), expected), addr, sender)
+	who, err := probe(ctx, conn, frames(e.tagged(frame)), addr, sender)
 	if err != nil {
 		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, err)
 	}
@@ -135,13 +150,25 @@ const (
 	probeWait = 100 * time.Millisecond // after each request; a host on the same Ethernet responds within a few ms
 )
 
+// framesOf returns the frames of one query, given its request to all hosts.
+type framesOf func(toAll []byte) [][]byte
+
+func toExpectedFirst(expected net.HardwareAddr) framesOf {
+	return func(toAll []byte) [][]byte { return attempts(toAll, expected) }
+}
+
+// addressedTo returns a frame with another destination. An IPv6 packet keeps its multicast address (RFC 6085).
+func addressedTo(mac net.HardwareAddr, frame []byte) []byte {
+	return slices.Concat(mac, frame[len(mac):])
+}
+
 // attempts returns the frames of one query. The request to all hosts stays as the last resort, because a container keeps its
 // hardware address until its next start when the configured one changes.
 func attempts(toAll []byte, expected net.HardwareAddr) [][]byte {
 	if len(expected) != len(ethernet.Broadcast) {
 		return slices.Repeat([][]byte{toAll}, probes)
 	}
-	toOne := slices.Concat(expected, toAll[len(expected):]) // an IPv6 packet keeps its multicast address (RFC 6085)
+	toOne := addressedTo(expected, toAll)
 	return [][]byte{toOne, toOne, toAll, toAll}
 }
 

@@ -25,6 +25,7 @@ type Parts struct {
 	Fences      access.StorageFences
 	Ceph        hostfence.Ceph
 	Guards      hostfence.Guards
+	Prober hostfence.Prober
 	Hypervisor  libvirt.Exec
 	ListForeign func(context.Context) ([]string, error)
 }
@@ -41,6 +42,7 @@ type Jobs struct {
 // NewJobs creates the servers, and adds their requests and work to those of the daemon.
 func NewJobs(daemon *access.Daemon, parts Parts) Jobs {
 	fencer := hostfence.NewServer(daemon, parts.Fences, parts.Ceph, parts.Guards)
+	fencer.Prober = parts.Prober
 	j := Jobs{
 		Setup:   setup.NewServer(daemon, parts.Locks, parts.Fences.Ceph),
 		Fencer:  fencer,

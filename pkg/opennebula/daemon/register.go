@@ -64,6 +64,7 @@ func partsOf(d *plugin.Daemon, a *access.Daemon) Parts {
 		Fences:      access.StorageFences{Ceph: helperFence{d.Helpers, d.Ceph}, Local: libvirt.Host{Run: libvirt.Here}, Remote: a.HostOverSSH},
 		Ceph:        hostfence.Ceph{Ask: d.AskCeph, LockedImages: locks.lockedImages},
 		Guards:      hostfence.Guards{KeyOf: keyOf, Port: d.File.Ports.Heartbeat},
+		Prober: localProber{libvirt.Host{Run: libvirt.Here}},
 		Hypervisor:  libvirt.Here,
 		ListForeign: listForeignHere,
 	}

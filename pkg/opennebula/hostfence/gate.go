@@ -14,7 +14,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
-	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -92,7 +91,7 @@ func (s *Server) checkGate(ctx context.Context, service core.ServiceName, machin
 	return rpc.Refuse("%s is not fenced, because %s", machine, verdict.Reason)
 }
 
-// withFacts adds what OpenNebula and Ceph know about the machine.
+// withFacts adds what OpenNebula, Ceph and the other nodes know about the machine.
 func (s *Server) withFacts(ctx context.Context, state *core.State, i core.Intervention) core.Intervention {
 	var cloud restart.Cloud
 	err := errors.ErrUnsupported
@@ -104,18 +103,26 @@ func (s *Server) withFacts(ctx context.Context, state *core.State, i core.Interv
 		return i
 	}
 	stake, err := readStake(ctx, cloud, state, i.Machine)
-	impact := failedImpact(err)
+	var traced []tracedVM
 	if err == nil {
 		i.NoGain = !stake.mayMove
-		impact = s.impactOn(ctx, state, i.Machine, stake.images)
+		bounded, cancel := clock.WithTimeout(ctx, impactTimeout)
+		defer cancel()
+		traced, err = s.trace(bounded, i.Service, stake.outsideCeph, recordedVMs(state, i.Machine))
 	}
-	i.Impact = new(s.workingVMs.note(i.Machine, impact, state.GuestsAfter(i.Service), clock.Now(ctx)))
+	i.Impact = new(s.withSigns(ctx, state, i, traced, func() core.Impact {
+		if err != nil {
+			return failedImpact(err)
+		}
+		return s.impactOn(ctx, state, i.Machine, stake.images)
+	}))
 	return i
 }
 
 // stake is what OpenNebula lists on a machine.
 type stake struct {
 	images []string // writable disks on Ceph
+	outsideCeph []ListedVM
 	// mayMove means that the machine has a VM, and that another host is in use. The restart has also checked its own placement,
 	// while the hook leaves that to OpenNebula's scheduler.
 	mayMove bool
@@ -143,14 +150,14 @@ func readStake(ctx context.Context, cloud restart.Reader, state *core.State, mac
 		return stake{}, fmt.Errorf("list OpenNebula's VMs: %w", err)
 	}
 	found := stake{mayMove: hasOtherHost && len(counted) > 0}
+	recorded := recordedVMs(state, machine)
 	for _, vm := range vms {
 		if !slices.Contains(own, vm.HostID) && !slices.Contains(counted, vm.ID) {
 			continue
 		}
 		found.mayMove = hasOtherHost
-		// The client of a VM that is migrating may respond from the other host.
-		isOnlyThere := vm.State == oned.StateActive && vmstate.OfListed(vm).Phase != vmstate.Migrating
-		if !isOnlyThere || len(found.images) >= disksPinged {
+		isRecorded := slices.ContainsFunc(recorded, func(r tracedVM) bool { return r.ID == vm.ID })
+		if !isOnlyOnItsHost(vm) || (len(found.images) >= disksPinged && !isRecorded) {
 			continue
 		}
 		details, err := cloud.Details(ctx, vm.ID)
@@ -158,6 +165,10 @@ func readStake(ctx context.Context, cloud restart.Reader, state *core.State, mac
 			return stake{}, fmt.Errorf("read VM %d: %w", vm.ID, err)
 		}
 		found.images = append(found.images, details.Needs.WritableImages()...)
+		// OpenNebula may count a VM on a host that it has left, where its traces would be those of the new host.
+		if listed := (ListedVM{vm, &details}); slices.Contains(own, vm.HostID) && needsTraces(state, listed) {
+			found.outsideCeph = append(found.outsideCeph, listed)
+		}
 	}
 	return found, nil
 }

@@ -28,20 +28,21 @@ const (
 )
 
 // ImpactOf returns whether the VMs of a silent machine work, and whether Ceph needs the machine. It works without a front-end,
-// because it finds the disks by their locks.
+// because it finds the disks on Ceph by their locks, and the other VMs by their stored traces.
 func (s *Server) ImpactOf(ctx context.Context, state core.State, machine core.NodeName) core.Impact {
 	ctx, cancel := clock.WithTimeout(ctx, impactTimeout)
 	defer cancel()
-	pools := opennebula.Pools(&state)
-	if len(pools) == 0 || !state.Spec.UsesCeph() {
-		return s.impactOn(ctx, &state, machine, nil)
-	}
-	images, err := s.Ceph.LockedImages(ctx, pools, addressesOf(&state, machine))
-	impact := failedImpact(err)
-	if err == nil {
-		impact = s.impactOn(ctx, &state, machine, images)
-	}
-	return s.workingVMs.note(machine, impact, state.GuestsAfter(""), clock.Now(ctx))
+	return s.withSigns(ctx, &state, core.Intervention{Machine: machine}, recordedVMs(&state, machine), func() core.Impact {
+		pools := opennebula.Pools(&state)
+		if len(pools) == 0 || !state.Spec.UsesCeph() {
+			return s.impactOn(ctx, &state, machine, nil)
+		}
+		images, err := s.Ceph.LockedImages(ctx, pools, addressesOf(&state, machine))
+		if err != nil {
+			return failedImpact(err)
+		}
+		return s.impactOn(ctx, &state, machine, images)
+	})
 }
 
 // impactOn queries Ceph about a machine and some disks of its VMs.

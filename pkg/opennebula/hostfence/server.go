@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
@@ -23,9 +24,15 @@ type Server struct {
 	Fences access.StorageFences
 	Ceph   Ceph
 	Guards Guards
+	Prober Prober
+	// ReadTraces queries a front-end on this node for the addresses and files of VMs.
+	ReadTraces func(context.Context, core.ServiceName, []int) (map[int]oned.Traces, error)
 
 	hostFences hostFences // requested by front-ends here
-	workingVMs workingVMs
+	workingVMs workingVMs // on Ceph
+	workingOutside workingVMs
+	failedProbes failedProbes
+	diskFiles diskFiles
 }
 
 // Ceph tells what the loss of a machine would cost.
@@ -44,7 +51,9 @@ type Guards struct {
 
 // NewServer returns the fences of one daemon.
 func NewServer(daemon *access.Daemon, fences access.StorageFences, ceph Ceph, guards Guards) *Server {
-	return &Server{Daemon: daemon, Fences: fences, Ceph: ceph, Guards: guards}
+	s := &Server{Daemon: daemon, Fences: fences, Ceph: ceph, Guards: guards}
+	s.ReadTraces = s.readTracesFromOned
+	return s
 }
 
 // Handle adds the requests about guards and fence devices to the server of requests.
@@ -52,6 +61,7 @@ func (s *Server) Handle() {
 	requests.Handle(s.Server, opennebula.MethodHostGuard, rpc.AccessChange, s.hostGuard)
 	requests.HandleWork(s.Server, workReachesDevice, s.reachesDeviceHere)
 	requests.HandleWork(s.Server, workHostView, s.hostViewHere)
+	requests.HandleWork(s.Server, workVMSigns, s.signsHere)
 }
 
 // Register adds the sockets of the host hook and the storage fences to a daemon.
@@ -62,6 +72,6 @@ func (s *Server) Register(d *plugin.Daemon) {
 		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},
 		handler: func(name core.ServiceName) hostsocket.Handler { return hostRequests{s, name} },
 	}
-	d.WhenCurrent(s.forgetGuards, sockets.run)
+	d.WhenCurrent(s.forgetGuards, sockets.run, s.WatchDiskFiles)
 	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnUnconnected.Set(&own.Extra, sockets.unconnected.list()) })
 }

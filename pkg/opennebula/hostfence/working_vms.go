@@ -11,8 +11,8 @@ import (
 // workingVMsForgotten is longer than the pause between two attempts to fence a machine.
 const workingVMsForgotten = 2 * time.Minute
 
-// workingVMs remembers the silent machines whose VMs have responded to Ceph. Their VMs get guests_after as well when they
-// stop responding, because a client needs some seconds to watch its image again after any disturbance of Ceph (I10).
+// workingVMs remembers the silent machines whose VMs have shown work. Their VMs get guests_after as well when they stop, because
+// a probe can be lost, and a client needs some seconds to watch its image again after any disturbance of Ceph (I10).
 type workingVMs struct {
 	mu       sync.Mutex
 	machines map[core.NodeName]vmResponses
@@ -29,11 +29,11 @@ func (w *workingVMs) note(machine core.NodeName, impact core.Impact, patience ti
 	defer w.mu.Unlock()
 	last, isKnown := w.machines[machine]
 	haveWorked := isKnown && now.Sub(last.checkedAt) < workingVMsForgotten
-	if impact.WorkingDisk == "" && !haveWorked {
+	if !impact.ShowsWork() && !haveWorked {
 		return impact
 	}
 	next := vmResponses{checkedAt: now}
-	if impact.WorkingDisk == "" && impact.Failure == "" {
+	if !impact.ShowsWork() && impact.Failure == "" {
 		next.missingSince = cmp.Or(last.missingSince, now)
 		impact.WorkedRecently = now.Sub(next.missingSince) < patience
 	}

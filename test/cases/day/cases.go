@@ -18,6 +18,10 @@ func Cases() []lab.Case {
 	managed.Form = pcmk.FormRecommended
 	for _, d := range cloud.Disturbances {
 		cases = append(cases, setup.Case("day/"+d.Name, d.ExpectNoHarm), pcmk.WithAgents(managed.Case("pcmk/day-"+d.Name, d.ExpectNoHarm)))
+		cases = append(cases, setup.Case("day/shared-"+d.Name, cloud.WithVMsOnAShare(d.ExpectNoHarm)))
+		if d.Name == "management-lost" { // Pacemaker's request uses the stored addresses and files
+			cases = append(cases, pcmk.WithAgents(managed.Case("pcmk/day-shared-"+d.Name, cloud.WithVMsOnAShare(d.ExpectNoHarm))))
+		}
 	}
 	return cases
 }

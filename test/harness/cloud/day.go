@@ -72,6 +72,22 @@ func (s *Estate) Endure(ctx context.Context, d Disturbance) (Harm, error) {
 	return h, errors.Join(err, errVerify, harness.NothingLost(verdict), s.NothingBroken(ctx))
 }
 
+// WithVMsOnAShare returns a case that first gives each node a VM without a disk on Ceph. Its disk is a file that all nodes see.
+func WithVMsOnAShare(run func(context.Context, *Estate) error) func(context.Context, *Estate) error {
+	return func(ctx context.Context, s *Estate) error {
+		const mountDatastore = "mkdir -p %[1]s/guests/%[2]d /var/lib/one/datastores/%[2]d && mount --bind %[1]s/guests/%[2]d /var/lib/one/datastores/%[2]d"
+		for _, n := range s.Nodes() {
+			if _, err := harness.Sh(ctx, n, fmt.Sprintf(mountDatastore, lab.SharedFolder, standInDatastore)); err != nil {
+				return err
+			}
+			if _, err := s.Create(ctx, n, "LAB_NFS = yes\nLAB_DISKS = 0"); err != nil {
+				return err
+			}
+		}
+		return run(ctx, s)
+	}
+}
+
 // withVMOnEachNode starts a VM on each node that has none, and waits until keepone could fence every node.
 func (s *Estate) withVMOnEachNode(ctx context.Context) (dayEstate, error) {
 	site := dayEstate{s, map[*lab.Node]dayVM{}}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -18,6 +19,7 @@ const (
 	ovmfVariables = "/usr/share/OVMF/OVMF_VARS_4M.fd"
 	// firstVMAddress is the last byte of the address of guest 0.
 	firstVMAddress = 150
+	vmBridge = "svc0"
 )
 
 func vmDirectory(id string) string {
@@ -42,7 +44,7 @@ func (g *storedVM) osXML() string {
 // bootOptions returns the options of the order that starts the guest.
 func (g *storedVM) bootOptions() []string {
 	var options []string
-	for _, name := range []string{"LAB_UEFI", "LAB_KERNEL", "LAB_BRIDGE", "LAB_NFS"} {
+	for _, name := range []string{"LAB_UEFI", "LAB_KERNEL", "LAB_BRIDGE", "LAB_NFS", "LAB_DISKS"} {
 		if value := g.Template.get(name); value != "" {
 			options = append(options, name+"="+value)
 		}
@@ -55,6 +57,7 @@ type bootSetup struct {
 	memory                      int
 	features, firmware, devices string
 	kernel, initrd, bridge      string
+	systemDisk string
 	address                     int
 }
 
@@ -62,7 +65,8 @@ type bootSetup struct {
 func prepareBoot(id string, options []string) (bootSetup, error) {
 	number, err := strconv.Atoi(id)
 	b := bootSetup{memory: 96, kernel: vmKernel, initrd: vmInitrd, address: firstVMAddress + number}
-	b.bridge = "svc0"
+	b.bridge = vmBridge
+	b.systemDisk = fmt.Sprintf(cephDisk, id)
 	if _, missing := net.InterfaceByName(b.bridge); missing != nil { // the node is a virtual machine
 		b.bridge = "br0"
 	}
@@ -81,9 +85,14 @@ func prepareBoot(id string, options []string) (bootSetup, error) {
 		case "LAB_BRIDGE":
 			b.devices += fmt.Sprintf("<interface type='bridge'><source bridge='%s'/><model type='virtio'/><rom enabled='no'/></interface>", value)
 		case "LAB_NFS":
-			disk := filepath.Join(vmFolder, strconv.Itoa(sharedDatastore), id, "disk.1")
-			b.devices += fmt.Sprintf("<disk type='file' device='disk'><driver name='qemu' type='raw' cache='none'/><source file='%s'/>"+
-				"<target dev='vdc' bus='virtio'/></disk>", disk)
+			shared := filepath.Join(vmFolder, strconv.Itoa(sharedDatastore), id)
+			disk := filepath.Join(shared, "disk.1")
+			if slices.Contains(options, "LAB_DISKS=0") {
+				disk = filepath.Join(shared, "disk.0")
+				b.systemDisk = fmt.Sprintf(fileDisk, "writeback", disk, "vda") // a tmpfs may lack O_DIRECT
+			} else {
+				b.devices += fmt.Sprintf(fileDisk, "none", disk, "vdc")
+			}
 			if _, missing := os.Stat(disk); errors.Is(missing, fs.ErrNotExist) {
 				err = errors.Join(err, os.MkdirAll(filepath.Dir(disk), 0o755), os.WriteFile(disk, make([]byte, 1<<20), 0o644))
 			}

@@ -14,6 +14,7 @@ import (
 //	APART = NAME  it is in the VM group NAME, whose VMs must not share a host
 //	LAB_DISKS = N it has that many disks on Ceph instead of one
 //	LAB_NFS = yes it also has a disk on a shared file system
+//	LAB_DISKS = 0 with LAB_NFS, that disk is its only one, and its template shows its address
 //	LAB_UEFI = yes    it has UEFI firmware
 //	LAB_KERNEL = yes  its kernel and initrd come from the files datastore
 //	LAB_BRIDGE = NAME it needs that bridge on its host, which its template does not show
@@ -44,6 +45,9 @@ func (g *storedVM) templates() string {
 	}
 	if g.Template.get("LAB_NFS") != "" {
 		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>FILE</DISK_TYPE><TM_MAD>shared</TM_MAD><TYPE>FILE</TYPE></DISK>", g.disks())
+	}
+	if address := firstVMAddress + g.ID; g.disks() == 0 {
+		devices += fmt.Sprintf("<NIC><BRIDGE>%s</BRIDGE><IP>10.77.0.%d</IP><MAC>02:00:0a:4d:00:%02[2]x</MAC><VN_MAD>bridge</VN_MAD></NIC>", vmBridge, address)
 	}
 	for _, d := range g.Devices {
 		devices += d.xml()

@@ -83,14 +83,20 @@ const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'
 <cmdline>console=ttyS0 quiet panic=1 mitigations=off cryptomgr.notests node=%[2]s address=10.77.0.%[9]d</cmdline></os>
 <devices><interface type='bridge'><source bridge='%[11]s'/><mac address='02:00:0a:4d:00:%02[9]x'/><model type='virtio'/><rom enabled='no'/></interface>
 %[10]s<controller type='usb' model='none'/><memballoon model='none'/>
-<disk type='network' device='disk'><driver name='qemu' type='raw' cache='none'/><target dev='vda' bus='virtio'/>
-<source protocol='rbd' name='` + vmPool + `/one-sys-%[1]s-0'><config file='/etc/ceph/ceph.conf'/></source>
-<auth username='libvirt'><secret type='ceph' uuid='` + secretUUID + `'/></auth></disk>
+%[12]s
 <disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='%[3]s/%[1]s.context'/><target dev='vdb' bus='virtio'/><readonly/></disk>
 <interface type='udp'><source address='10.77.0.254' port='2636'><local address='0.0.0.0' port='2%04[1]s'/></source>
 <model type='virtio'/><rom enabled='no'/></interface>
 <serial type='file'><source path='%[3]s/%[1]s.console' append='on'/></serial>
 </devices></domain>`
+
+// cephDisk takes the guest's ID.
+const cephDisk = `<disk type='network' device='disk'><driver name='qemu' type='raw' cache='none'/><target dev='vda' bus='virtio'/>
+<source protocol='rbd' name='` + vmPool + `/one-sys-%s-0'><config file='/etc/ceph/ceph.conf'/></source>
+<auth username='libvirt'><secret type='ceph' uuid='` + secretUUID + `'/></auth></disk>`
+
+// fileDisk takes the cache mode, the file, and the guest's name for the disk.
+const fileDisk = `<disk type='file' device='disk'><driver name='qemu' type='raw' cache='%s'/><source file='%s'/><target dev='%s' bus='virtio'/></disk>`
 
 // The script for a deployment has the path of OpenNebula's. It takes the deployment file, and waits while a second file exists.
 const (
@@ -128,7 +134,7 @@ func startDomain(id string, options []string) error {
 		return err
 	}
 	file := filepath.Join("/run", "deployment."+id)
-	text := fmt.Appendf(nil, deployment, id, node, vmFolder, b.memory, b.features, b.firmware, b.kernel, b.initrd, b.address, b.devices, b.bridge)
+	text := fmt.Appendf(nil, deployment, id, node, vmFolder, b.memory, b.features, b.firmware, b.kernel, b.initrd, b.address, b.devices, b.bridge, b.systemDisk)
 	if err := os.WriteFile(file, text, 0o644); err != nil {
 		return err
 	}
