@@ -26,7 +26,8 @@ const usage = `Usage: keepone-host fence [HOST]   fence a host, and wait until i
        keepone-host state HOST     is the host fenced now?
        keepone-host list           show the hosts that keepone can fence
        keepone-host drivers        show OpenNebula's drivers that can't start
-       keepone-host watch-ceph     on a KVM host: destroy its VMs on Ceph if Ceph refuses the host, and report crashes
+       keepone-host watch-ceph     on a KVM host: disconnect its VMs on Ceph while it is isolated, destroy them
+                                   if Ceph refuses the host, and report crashes
        keepone-host version
 
 Without HOST, fence reads from standard input what OpenNebula passes to fence_host.sh.
@@ -71,6 +72,7 @@ func run(ctx context.Context, dir string, args []string, in io.Reader, out io.Wr
 		var watching sync.WaitGroup
 		crashes := &crashPublisher{log: &libvirt.CrashLog{}, list: libvirt.CrashList, mark: crashedMark}
 		watching.Go(func() { crashes.run(ctx, out) })
+		watching.Go(func() { watchPorts(ctx, out) })
 		watchCeph(ctx, libvirt.Host{Run: libvirt.Here}, out)
 		watching.Wait()
 		return nil

@@ -58,6 +58,7 @@ type cloudHost struct {
 	sessions     []*session
 	deployments  []*deployment
 	crashes      map[int]libvirt.Crash // in libvirt's logs, which outlast a reboot
+	heldPorts    []string              // that keepone has taken down
 	libvirtHangs bool
 	startsStall  bool          // deployments wait in libvirt, and their drivers report a failure
 	hungAt       time.Duration // when its libvirt has last failed to respond

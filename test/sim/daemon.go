@@ -106,6 +106,7 @@ func (n *node) startDaemon() {
 	})
 	if n.w.cloud != nil {
 		n.spawn(d, func(p *process) { d.frontEnd.Fencer.KeepStorageFences(p.ctx(p.within(0))) })
+		n.spawn(d, d.watchPorts)
 		n.spawn(d, func(p *process) {
 			p.await(forever, func() bool { return d.ready })
 			d.frontEnd.Power.KeepRestarting(p.ctx(p.within(0)))

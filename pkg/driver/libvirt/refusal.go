@@ -87,8 +87,14 @@ func parseCephLogins(text []byte) ([]CephLogin, error) {
 const refusalScript = `key=$(timeout 3 virsh --quiet --connect qemu:///system secret-get-value "$0" 2>/dev/null) || exec rbd "$@"
 printf %s "$key" | rbd --keyfile=- "$@"`
 
-// exitBlocklisted is ESHUTDOWN. The exit code of rbd is an errno.
-const exitBlocklisted = 108
+// The exit code of rbd is an errno.
+const (
+	exitBlocklisted = 108 // ESHUTDOWN
+	exitTimedOut    = 110
+)
+
+// ErrCephSilent means that a probe has run, and Ceph has not responded in time.
+var ErrCephSilent = errors.New("no response from Ceph")
 
 // IsRefusedByCeph reports whether Ceph refuses a new client on this host because of its blocklist.
 func (h Host) IsRefusedByCeph(ctx context.Context, login CephLogin) (bool, error) {
@@ -107,6 +113,8 @@ func (h Host) IsRefusedByCeph(ctx context.Context, login CephLogin) (bool, error
 		return true, nil
 	case err == nil:
 		return false, nil
+	case ctx.Err() != nil, hasExitCode && failed.Code == exitTimedOut:
+		err = fmt.Errorf("%w: %w", ErrCephSilent, err)
 	}
 	return false, fmt.Errorf("probe pool %s: %w", login.Pool, err)
 }

@@ -25,6 +25,9 @@ type Conf struct {
 	Links     []netip.AddrPort // the guard's own address on each link
 	Peers     []Peer           // all nodes, this one included
 	Watchdog  WatchdogConf
+	// GuestsAfter is the silence after which a standalone host may get a storage fence, or 0. It is for keepone-host, which also
+	// reads the addresses of the peers.
+	GuestsAfter time.Duration
 }
 
 // Peer is one node and its addresses on each link, in the order of the own links. guard.conf has
@@ -78,6 +81,9 @@ func (c Conf) Marshal() []byte {
 	if c.Watchdog.Device != "" {
 		b = fmt.Appendf(b, "watchdog %s %d\n", c.Watchdog.Device, c.Watchdog.Timeout)
 	}
+	if c.GuestsAfter != 0 {
+		b = fmt.Appendf(b, "guests-after %d\n", min(c.GuestsAfter, time.Duration(maxTiming)))
+	}
 	return append(b, "end\n"...)
 }
 
@@ -125,6 +131,8 @@ func (c *Conf) parseLine(f []string) error {
 		c.Heartbeat, err = parseNanos(f[1])
 	case f[0] == "lease":
 		c.Lease, err = parseNanos(f[1])
+	case f[0] == "guests-after":
+		c.GuestsAfter, err = parseNanos(f[1])
 	case f[0] == "link":
 		var link netip.AddrPort
 		link, err = netip.ParseAddrPort(f[1])

@@ -25,7 +25,7 @@ type Parts struct {
 	Fences      access.StorageFences
 	Ceph        hostfence.Ceph
 	Guards      hostfence.Guards
-	Prober hostfence.Prober
+	Prober      hostfence.Prober
 	Hypervisor  libvirt.Exec
 	ListForeign func(context.Context) ([]string, error)
 }

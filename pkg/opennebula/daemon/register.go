@@ -15,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostfence"
@@ -28,6 +29,9 @@ func Register(d *plugin.Daemon) {
 	j.Setup.Register(d)
 	j.Fencer.Register(d)
 	j.Power.Register(d)
+	d.Loops = append(d.Loops, func(ctx context.Context) {
+		j.Fencer.WatchPorts(ctx, libvirt.Host{Run: libvirt.Here}, netif.HeldPorts{})
+	})
 	d.WhenCurrent(j.KeepReconciled)
 	watchDatabases(d)
 	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnRepairs.Set(&own.Extra, j.Repairs.RepairsLeft()) })
@@ -64,7 +68,7 @@ func partsOf(d *plugin.Daemon, a *access.Daemon) Parts {
 		Fences:      access.StorageFences{Ceph: helperFence{d.Helpers, d.Ceph}, Local: libvirt.Host{Run: libvirt.Here}, Remote: a.HostOverSSH},
 		Ceph:        hostfence.Ceph{Ask: d.AskCeph, LockedImages: locks.lockedImages},
 		Guards:      hostfence.Guards{KeyOf: keyOf, Port: d.File.Ports.Heartbeat},
-		Prober: localProber{libvirt.Host{Run: libvirt.Here}},
+		Prober:      localProber{libvirt.Host{Run: libvirt.Here}},
 		Hypervisor:  libvirt.Here,
 		ListForeign: listForeignHere,
 	}

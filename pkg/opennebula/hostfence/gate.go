@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
@@ -121,8 +122,8 @@ func (s *Server) withFacts(ctx context.Context, state *core.State, i core.Interv
 
 // stake is what OpenNebula lists on a machine.
 type stake struct {
-	images []string // writable disks on Ceph
-	outsideCeph []ListedVM
+	images      []string // writable disks on Ceph
+	outsideCeph []protection.VM
 	// mayMove means that the machine has a VM, and that another host is in use. The restart has also checked its own placement,
 	// while the hook leaves that to OpenNebula's scheduler.
 	mayMove bool
@@ -166,7 +167,7 @@ func readStake(ctx context.Context, cloud restart.Reader, state *core.State, mac
 		}
 		found.images = append(found.images, details.Needs.WritableImages()...)
 		// OpenNebula may count a VM on a host that it has left, where its traces would be those of the new host.
-		if listed := (ListedVM{vm, &details}); slices.Contains(own, vm.HostID) && needsTraces(state, listed) {
+		if listed := (protection.VM{VM: vm, Details: &details}); slices.Contains(own, vm.HostID) && needsTraces(state, listed) {
 			found.outsideCeph = append(found.outsideCeph, listed)
 		}
 	}

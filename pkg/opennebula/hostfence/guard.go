@@ -102,6 +102,9 @@ func (s *Server) guardConf(state core.State, host core.NodeName) (string, error)
 	}
 	timing := state.Spec.Timing.OfHosts()
 	conf := guard.Conf{Cluster: state.Cluster, Node: host, Heartbeat: timing.Heartbeat, Lease: timing.Lease}
+	if state.Level >= core.LevelSafeDefaults { // a node of an older version would install a guard that refuses the key
+		conf.GuestsAfter = storageFenceAfter(&state)
+	}
 	for _, node := range state.Spec.Nodes {
 		peer := guard.Peer{Node: node.Name, Key: guard.Key(key)}
 		for i, link := range node.Links {

@@ -28,11 +28,11 @@ type Server struct {
 	// ReadTraces queries a front-end on this node for the addresses and files of VMs.
 	ReadTraces func(context.Context, core.ServiceName, []int) (map[int]oned.Traces, error)
 
-	hostFences hostFences // requested by front-ends here
-	workingVMs workingVMs // on Ceph
+	hostFences     hostFences // requested by front-ends here
+	workingVMs     workingVMs // on Ceph
 	workingOutside workingVMs
-	failedProbes failedProbes
-	diskFiles diskFiles
+	failedProbes   failedProbes
+	diskFiles      diskFiles
 }
 
 // Ceph tells what the loss of a machine would cost.

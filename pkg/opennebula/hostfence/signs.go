@@ -151,7 +151,9 @@ func (s *Server) signsHere(ctx context.Context, _ string, request signsRequest, 
 	probes := s.chooseProbes(request.VMs)
 	var probing clock.Group
 	for i := range probes {
-		probing.Go(ctx, func(ctx context.Context) { probes[i].responds, probes[i].err = s.Prober.Responds(ctx, probes[i].Address) })
+		probing.Go(ctx, func(ctx context.Context) {
+			probes[i].responds, probes[i].err = s.Prober.Responds(ctx, probes[i].Address)
+		})
 	}
 	probing.Wait()
 	var response signsResponse

@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access/accesstest"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 )
 
 // fakeProber is the network and the share of the VMs of n1.
@@ -53,11 +54,11 @@ type signsRig struct {
 	reads   int // of a VM's traces
 }
 
-func vmOn(host string, id int, images ...string) ListedVM {
-	return ListedVM{oned.VM{ID: id, Host: host, State: oned.StateActive, LCM: oned.LCMRunning}, &oned.Details{Needs: oned.Needs{Images: images}}}
+func vmOn(host string, id int, images ...string) protection.VM {
+	return protection.VM{VM: oned.VM{ID: id, Host: host, State: oned.StateActive, LCM: oned.LCMRunning}, Details: &oned.Details{Needs: oned.Needs{Images: images}}}
 }
 
-func newSignsRig(t *testing.T, prober *fakeProber, vms ...ListedVM) *signsRig {
+func newSignsRig(t *testing.T, prober *fakeProber, vms ...protection.VM) *signsRig {
 	s, cluster, _ := newCloud(t, "")
 	r := &signsRig{Server: s, t: t, cluster: cluster}
 	prober.began = time.Now()
@@ -79,7 +80,7 @@ func newSignsRig(t *testing.T, prober *fakeProber, vms ...ListedVM) *signsRig {
 	return r
 }
 
-func (r *signsRig) record(vms ...ListedVM) {
+func (r *signsRig) record(vms ...protection.VM) {
 	if err := r.RecordTraces(r.t.Context(), "one", vms); err != nil {
 		r.t.Fatal(err)
 	}
@@ -168,7 +169,7 @@ func TestSignsOfOtherMachinesDoNotCount(t *testing.T) {
 
 func TestTracesFollowTheVMs(t *testing.T) {
 	accesstest.InBubble(t, "", func(t *testing.T) {
-		var vms []ListedVM
+		var vms []protection.VM
 		for id := range 20 {
 			vms = append(vms, vmOn("n1", id))
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -39,12 +40,6 @@ type tracedVM struct {
 	oned.Traces
 }
 
-// ListedVM is a VM as OpenNebula describes it.
-type ListedVM struct {
-	oned.VM
-	Details *oned.Details
-}
-
 // isOnlyOnItsHost reports whether a sign of the VM is a sign of its host. One that is migrating may respond from the other host.
 func isOnlyOnItsHost(vm oned.VM) bool {
 	return vm.State == oned.StateActive && vmstate.OfListed(vm).Phase != vmstate.Migrating
@@ -52,7 +47,7 @@ func isOnlyOnItsHost(vm oned.VM) bool {
 
 // needsTraces reports whether only its traces can show that a VM works. A VM on Ceph may still respond on its network when it has
 // lost its disks, so Ceph alone decides about it.
-func needsTraces(state *core.State, vm ListedVM) bool {
+func needsTraces(state *core.State, vm protection.VM) bool {
 	if vm.Details == nil || !isOnlyOnItsHost(vm.VM) {
 		return false
 	}
@@ -78,8 +73,8 @@ func tracesKey(service core.ServiceName, machine core.NodeName) string {
 }
 
 // trace returns the traces of the oldest VMs of one machine. It reads only those that are not among known.
-func (s *Server) trace(ctx context.Context, service core.ServiceName, vms []ListedVM, known []tracedVM) ([]tracedVM, error) {
-	slices.SortFunc(vms, func(a, b ListedVM) int { return cmp.Compare(a.ID, b.ID) })
+func (s *Server) trace(ctx context.Context, service core.ServiceName, vms []protection.VM, known []tracedVM) ([]tracedVM, error) {
+	slices.SortFunc(vms, func(a, b protection.VM) int { return cmp.Compare(a.ID, b.ID) })
 	var all []tracedVM
 	var unread []int
 	for _, vm := range vms[:min(len(vms), tracedPerMachine)] {
@@ -117,12 +112,12 @@ func (s *Server) readTracesFromOned(ctx context.Context, service core.ServiceNam
 }
 
 // RecordTraces brings the stored traces of a front-end on this node up to date. vms are all of its VMs.
-func (s *Server) RecordTraces(ctx context.Context, service core.ServiceName, vms []ListedVM) error {
+func (s *Server) RecordTraces(ctx context.Context, service core.ServiceName, vms []protection.VM) error {
 	state := s.Cluster.State()
 	if state.Level < core.LevelSafeDefaults {
 		return nil
 	}
-	byRow := map[string][]ListedVM{}
+	byRow := map[string][]protection.VM{}
 	for key := range state.Rows(vmTraces.Name) {
 		if strings.HasPrefix(key, tracesKey(service, "")) {
 			byRow[key] = nil
@@ -145,7 +140,7 @@ func (s *Server) RecordTraces(ctx context.Context, service core.ServiceName, vms
 }
 
 // recordRow stores the traces of one machine, unless they are unchanged.
-func (s *Server) recordRow(ctx context.Context, state *core.State, service core.ServiceName, key string, vms []ListedVM) error {
+func (s *Server) recordRow(ctx context.Context, state *core.State, service core.ServiceName, key string, vms []protection.VM) error {
 	row, _ := vmTraces.Get(state, key)
 	next, err := s.trace(ctx, service, vms, row.Value)
 	if err != nil || reflect.DeepEqual(next, row.Value) {

@@ -27,6 +27,7 @@ func Cases() []lab.Case {
 		cloud.Setup{Nodes: 5, Real: true}.Case("guests/two-hosts", twoHostsDie),
 		cloud.Setup{Nodes: 4, Real: true, Edits: shortWait, Guard: true}.Case("guests/guard", hostWithGuard),
 		cloud.Setup{Real: true, Takes: 3 * time.Minute}.Case("guests/old-copy", oldCopyReturnsWithoutLibvirt),
+		cloud.Setup{Real: true, Takes: 4 * time.Minute}.Case("guests/ports-down", isolatedHostDisconnectsItsVM),
 		cloud.Setup{Real: true}.Case("guests/elsewhere", startFailsOnOneHost),
 		cloud.Setup{Real: true, Takes: 2 * time.Minute}.Case("guests/crash", vmsCrash),
 		cloud.Setup{Nodes: 4, Real: true, Guard: true}.Case("guests/crash-standalone", vmCrashesOnStandaloneHost),

@@ -19,7 +19,7 @@ const (
 	ovmfVariables = "/usr/share/OVMF/OVMF_VARS_4M.fd"
 	// firstVMAddress is the last byte of the address of guest 0.
 	firstVMAddress = 150
-	vmBridge = "svc0"
+	vmBridge       = "svc0"
 )
 
 func vmDirectory(id string) string {
@@ -57,7 +57,7 @@ type bootSetup struct {
 	memory                      int
 	features, firmware, devices string
 	kernel, initrd, bridge      string
-	systemDisk string
+	systemDisk                  string
 	address                     int
 }
 
