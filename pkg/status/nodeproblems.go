@@ -30,6 +30,7 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 		list.Add(b.identityProblems(node)...)
 		list.Add(b.uplinkProblems(node, s)...)
 		list.Add(b.certificateProblems(node)...)
+		list.Add(b.clockProblems(core.NodeName(node.Name))...)
 	}
 	at := RankNodeLost
 	if state == core.NodeOnline || state == core.NodeNew {

@@ -64,6 +64,9 @@ type cloudHost struct {
 	hungAt       time.Duration // when its libvirt has last failed to respond
 	// initByRollback means that the database was turned back to a moment at which the host's agent was being started.
 	initByRollback bool
+
+	lacksMemory bool // its kernel kills VMs while it runs more than room
+	room        int
 }
 
 const vmMemory = 1 << 20 // KiB
@@ -90,6 +93,9 @@ func newCloud(w *World) *cloud {
 			g.Needs.Memory = vmMemory
 			if w.shape.Seed != 0 && g.ID%4 == 3 {
 				g.Needs.Priority = -1 // it is shut down on battery
+			}
+			if w.shape.Seed != 0 {
+				giveToTenant(g)
 			}
 			g.setDisks([]string{disk})
 			c.disks[disk] = &vmDisk{}

@@ -48,7 +48,7 @@ func (o onedOf) Offers(ctx context.Context) (all []oned.Offer, err error) {
 	err = o.run(ctx, func() {
 		for _, h := range o.c.hosts {
 			if !h.n.witness {
-				all = append(all, o.c.db.Offer(&h.Host))
+				all = append(all, h.withUnusedMemory(o.c.db.Offer(&h.Host)))
 			}
 		}
 	})

@@ -25,6 +25,7 @@ const (
 	limitLock        = "A foreign client has the volume's lock"
 	limitDamaged     = "The service or the VM fails wherever it starts"
 	limitRestarts    = "A VM was [restarted five times](vm-rules.md#limit-of-restarts) within an hour"
+	limitSuspect     = "A VM [may have caused a failure](vm-rules.md#vms-that-may-cause-a-failure)"
 	limitFrontEnd    = "VMs wait for the front-end"
 	limitRollback    = "The volume is rolled back, or a VM is unconfirmed since"
 	limitInterrupted = "A failover has interrupted an operation of OpenNebula"
@@ -79,6 +80,8 @@ var (
 	excuseLostDriver       = newExcuse("its driver ended with the front-end", limitInterrupted)
 	excuseUnconfirmed      = newExcuse("it is unconfirmed since a rollback", limitRollback)
 	excuseRestartLimit     = newExcuse("it has reached its limit of restarts", limitRestarts)
+	excuseSuspect          = newExcuse("it may have caused a failure, and no operator starts it", limitSuspect)
+	excuseNoMemory         = newExcuse("its host lacks memory, and it can't leave", limitTarget)
 	excuseFailedStart      = newExcuse("its start has failed on a healthy host", limitDamaged)
 	excuseFailedMigration  = newExcuse("it runs on the target of a failed migration", limitInterrupted)
 	excuseClearedBlocklist = newExcuse("an operator has cleared the blocklist", limitCleared)

@@ -48,7 +48,7 @@ var harmless = []string{"bmc-slow", "outlets-slow", "bmc-dead", "pull-plug", "un
 func (f *faultSet) onlyHarmless() bool { return f.harmful == 0 }
 
 // harmlessToVMs are further faults during which a VM keeps its deadline, however long they last.
-var harmlessToVMs = []string{"outlet-dead", "bmc-password", "link-down"}
+var harmlessToVMs = []string{"vm-hangs-hosts", "host-lacks-memory", "outlet-dead", "bmc-password", "link-down"}
 
 // briefFault is the longest fault that the deadline of a VM includes.
 const briefFault = 45 * time.Second

@@ -81,6 +81,7 @@ func Draw(seed uint64) Plan {
 		}
 		p.Episodes = append(p.Episodes, drawPrediction(rng, shape)) // for VMs that may be near their limit of restarts
 		drawUsers(seed, p.Episodes)
+		p.Episodes = append(p.Episodes, drawReaction(rng, shape))
 	}
 	return p
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -136,6 +137,7 @@ func (c *cloud) powerLost(n *node) {
 
 // noteLostVMs notes the VMs that are lost with a machine.
 func (c *cloud) noteLostVMs(n *node) {
+	c.noteFailureOn(n, nil)
 	for _, g := range c.vms {
 		listed := g.State == oned.StateActive && c.hostOf(g).n == n
 		if listed || g.runsOn(n) {
@@ -181,6 +183,9 @@ func (c *cloud) checkVMs() {
 	for _, g := range c.vms {
 		if g.terminated || g.isOffOnPurpose || !c.isDown(g) {
 			g.couldRun, g.unnoticed = 0, 0
+			if g.mayBeSuspectUntil < w.now {
+				g.mayBeSuspectUntil = 0
+			}
 			w.excused.during(0, g, "")
 			isConfirmed := atWork && compared && !c.hostOf(g).n.seemsOff()
 			// keepone's request to shut down may be older than the rollback, and the guest may still obey it.
@@ -209,7 +214,7 @@ func (c *cloud) checkVMs() {
 		case !compared:
 			why = excuseRollback
 		default:
-			why = c.restartExcuse(g)
+			why = cmp.Or(c.watchHeldVM(state, g), c.restartExcuse(g))
 		}
 		w.excused.duringDowntimeOf(g, why, attended)
 		if w.hasLasted(&g.couldRun, why == "", restartBound) {

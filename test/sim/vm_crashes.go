@@ -30,6 +30,7 @@ func vmCrashes(c *cloud, g *simVM, _ Act) func() {
 		crashed := g.copyOn(h.n)
 		g.copies = slices.DeleteFunc(g.copies, func(p *vmCopy) bool { return p == crashed })
 		g.hasCrashed = true
+		c.noteFailureOn(h.n, g)
 		h.logCrash(g, time.Unix(0, 0).Add(c.w.now))
 		h.vmsDue = min(h.vmsDue, c.w.now+noticeDelay)
 	})

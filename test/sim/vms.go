@@ -53,6 +53,7 @@ type simVM struct {
 	restarts []time.Duration // after a crash or a loss
 
 	vmWatch
+	vmHarm
 }
 
 // vmCopy is a process of a VM.
@@ -202,7 +203,7 @@ func (c *cloud) start(g *simVM, n *node) bool {
 		}
 	}
 	c.w.note(eventVM, "%s starts on %s%s", g.Name(), n.name, waits)
-	c.addCopy(g, n, g.Needs.Images)
+	c.reactToStart(g, c.addCopy(g, n, g.Needs.Images))
 	return true
 }
 

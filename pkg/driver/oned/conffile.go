@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -17,6 +18,8 @@ type Conf struct {
 	values map[confKey]confValue
 	// vectors has the position after the opening bracket of each vector attribute that is not empty.
 	vectors map[string]int
+	// lists has all values of each single attribute, for those that OpenNebula reads as a list.
+	lists map[string][]string
 }
 
 // confKey names a value. vector is empty for a single attribute.
@@ -30,7 +33,7 @@ type confValue struct {
 
 // ParseConf parses the content of a file.
 func ParseConf(text string) (*Conf, error) {
-	c := &Conf{text: text, values: map[confKey]confValue{}, vectors: map[string]int{}}
+	c := &Conf{text: text, values: map[confKey]confValue{}, vectors: map[string]int{}, lists: map[string][]string{}}
 	s := &confScanner{text: text}
 	for s.skip(); s.at < len(text); s.skip() {
 		if err := c.parseAttribute(s); err != nil {
@@ -52,6 +55,7 @@ func (c *Conf) parseAttribute(s *confScanner) error {
 	if !s.take(openingBracket) {
 		value, err := s.value()
 		c.add(confKey{name: name}, value)
+		c.lists[name] = append(c.lists[name], value.text)
 		return err
 	}
 	_, isRepeated := c.vectors[name]
@@ -90,6 +94,11 @@ func (c *Conf) add(key confKey, value confValue) {
 	if _, isRepeated := c.values[key]; !isRepeated {
 		c.values[key] = value
 	}
+}
+
+// Lists reports whether one of the lines with a name has the value. Both are in upper case.
+func (c *Conf) Lists(name, value string) bool {
+	return slices.ContainsFunc(c.lists[name], func(listed string) bool { return strings.EqualFold(listed, value) })
 }
 
 // Get returns a value, or "" if it is missing. vector is empty for a single attribute. Both names are in upper case.

@@ -39,14 +39,14 @@ type Offer struct {
 	monitoringErr error    // why the monitoring data is missing
 }
 
-// UnusedMemory returns the memory in KiB that no process of the host used when it was Heard. It is 0 if that is not known.
-func (o Offer) UnusedMemory() int64 {
+// UnusedMemory returns the memory in KiB that no process of the host used when it was Heard. It returns false if that is not known.
+func (o Offer) UnusedMemory() (int64, bool) {
 	for _, value := range o.Attributes["FREE_MEMORY"] {
 		if free, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err == nil {
-			return free
+			return free, true
 		}
 	}
-	return 0
+	return 0, false
 }
 
 // monitoringTimeout is shorter than callTimeout because each restart of a VM waits for Offers, and few VMs

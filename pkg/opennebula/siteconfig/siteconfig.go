@@ -79,6 +79,7 @@ func (f finding) withFix(fix func(context.Context) (string, error)) finding {
 func (s *Site) topics() []func(context.Context) []finding {
 	return []func(context.Context) []finding{
 		s.checkDatabase, s.checkUnits, s.checkHostName, s.checkMonitorAddress, s.checkOneGate, s.checkBridgeLists, s.checkNames, s.checkBridge,
+		s.checkGroupPriority,
 	}
 }
 

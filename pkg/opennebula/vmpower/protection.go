@@ -190,6 +190,9 @@ func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (
 	if err != nil {
 		return none, fmt.Errorf("read OpenNebula: %w", err)
 	}
+	if err := p.Fencer.RecordTraces(ctx, service, in.Forecast.VMs); err != nil && ctx.Err() == nil {
+		p.Log.Warn("can't record the addresses and disk files of the VMs outside Ceph", "service", string(service), "err", err)
+	}
 	if _, restarts := opennebula.Restarts(&in.Snapshot.State, service); restarts {
 		if p.trackFiles(ctx, &in) {
 			if in.Forecast, err = restarter.ForecastAll(ctx, &in.Snapshot.State, facts.View); err != nil {

@@ -99,7 +99,8 @@ func (c vmCase) wouldExhaustHostAgain() bool {
 	if !c.Crash.LacksMemory || !c.isWhereItCrashed() || hasBooted || c.record.HasBegun() {
 		return false
 	}
-	hasRoom := c.own.Heard.After(c.Crash.At) && c.own.UnusedMemory() >= 2*c.details.Needs.Memory
+	unused, _ := c.own.UnusedMemory()
+	hasRoom := c.own.Heard.After(c.Crash.At) && unused >= 2*c.details.Needs.Memory
 	return !hasRoom
 }
 

@@ -83,7 +83,11 @@ func (p placer) objectionTo(c candidate, h *Host) objection {
 		return objection{"it may harm its host, and gets no other node while one is missing, unless `keepone vm start --host` names one", rankVoter}
 	}
 	_, lackInNUMA := offer.NUMA.Reserve(needs.Topology)
-	isReallyFull := c.lacksMemory && !offer.Heard.IsZero() && offer.UnusedMemory() < needs.Memory
+	isReallyFull := false
+	if c.lacksMemory {
+		unused, isKnown := offer.UnusedMemory()
+		isReallyFull = isKnown && unused < needs.Memory
+	}
 	switch refused := p.records.of(c.vm, p.Now).RefusedHosts[h.ID]; {
 	case offer.Free.Memory < needs.Memory, isReallyFull:
 		return c.lacks("enough free memory", rankCapacity)
