@@ -25,6 +25,14 @@ type Costs struct {
 	Names []string `json:",omitempty"`
 	// IncludeDown also counts OSDs that are down already, if Ceph lacks data meanwhile. They may be about to return.
 	IncludeDown bool `json:",omitempty"`
+	// Only limits the question about the OSDs to some data. nil means that every pool counts.
+	Only *Data `json:",omitempty"`
+}
+
+// Data names what keepone and its front-ends keep in Ceph.
+type Data struct {
+	Pools   []string          // of the datastores
+	Volumes []core.VolumeSpec // only Ceph knows the pools of their data and their parents
 }
 
 // Cost is the result of Costs.

@@ -34,6 +34,8 @@ type ceph struct {
 	quorum    bool          // of the monitors, if they run on the nodes
 	blocked   [objects]time.Duration
 
+	datastoreNeedsAll bool // the min_size of its pool is the number of nodes
+
 	blockedAddresses map[netip.Addr]*listing // entries for all clients at an IP address
 	proposals        []func()                // changes that the monitors have received, and not committed yet
 }

@@ -14,12 +14,11 @@ import (
 
 const cutOffLimit = 12 * time.Second
 
-// newExecutor returns the real executor of fences of a daemon that starts. Ceph never refuses a
-// power-off here.
+// newExecutor returns the real executor of fences of a daemon that starts.
 func (d *daemon) newExecutor() *fence.Executor {
 	return fence.NewExecutor(fence.ExecutorConfig{
 		Self: d.n.name, Replica: raftMember{agentParts{d}}, BMCs: d.devices.reader, Storage: cutter{d},
-		Costs:   func(context.Context, core.NodeName) string { return "" },
+		Costs:   d.powerOffCost,
 		PowerOn: d.devices.power.OnLater,
 		Log:     slog.New(traceHandler{d.n}),
 		Current: d.current,

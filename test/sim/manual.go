@@ -86,6 +86,7 @@ var manual = []struct {
 		{"ceph-away", "", "Ceph does not answer"},
 		{"ceph-slow", "", "Each operation of Ceph takes up to 20 ms × `much` longer"},
 		{"mons-stall", "", "Ceph's monitors accept no change"},
+		{"datastore-needs-all", "", "With `converged` and `guests`: the pool of the VMs has a `min_size` that needs every node, as the unused pool `scratch` always has"},
 		{"osdmaps-late", "", "OSDs learn of the blocklist up to 200 ms × `much` late"},
 		{"watcher-lingers", "", "Ceph lists a client for 100 ms × `much` after it was cut off"},
 		{"blocklist-refused", "[NODE]", "The Ceph key of all nodes, or of this one, may not blocklist clients"},

@@ -33,6 +33,7 @@ func (d *daemon) newRequests() *requests.Server {
 		Call:  d.callMember,
 	}
 	d.frontEnd = d.newFrontEndJobs(s)
+	d.connectPools()
 	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd.Setup, OnBattery: plan.UPSesOnBattery, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
 		List: d.listBackups, WriteBack: d.writeBack,

@@ -46,7 +46,7 @@ func (w *World) snapshot() api.Snapshot {
 	return api.Snapshot{State: state, Facts: facts}
 }
 
-// surveyCeph returns the layout of the simulated Ceph. Its pools need no particular OSD.
+// surveyCeph returns the layout of the simulated Ceph.
 func (w *World) surveyCeph() api.Ceph {
 	if !w.ceph.answers() {
 		return api.Ceph{Problem: "Ceph does not answer"}
@@ -55,6 +55,7 @@ func (w *World) surveyCeph() api.Ceph {
 	if !w.shape.Converged {
 		return api.Ceph{Survey: survey}
 	}
+	survey.Layout.Pools = w.ceph.pools()
 	for i, n := range w.nodes {
 		name := string(n.name)
 		if i < w.ceph.monitors() {

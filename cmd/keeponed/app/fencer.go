@@ -58,7 +58,7 @@ func newBMC(ctx context.Context, node core.NodeSpec, spec core.BMCSpec, machines
 // here: operators, Pacemaker and fencing policies keep their say, and core.Gate has required a response for all others.
 func (a *App) costs(ctx context.Context, node core.NodeName) string {
 	state := a.replica.State()
-	why, err := a.checks.ceph.PowerOffCost(ctx, state.Spec.Machine(node))
+	why, err := a.checks.ceph.PowerOffCost(ctx, state.Spec.Machine(node), a.offers.DataInCeph(&state))
 	if err != nil {
 		a.log.Info("query Ceph for the effect of a power-off", "node", string(node), "err", err)
 	}

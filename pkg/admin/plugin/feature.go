@@ -103,6 +103,8 @@ type Offers struct {
 	Manager   Manager
 	// CephAddresses returns the addresses from which a machine reaches Ceph, as far as they are known.
 	CephAddresses func(*core.State, core.NodeName) []netip.Addr
+	// DataInCeph returns the data for whose sake a power-off is withheld. nil means that of every pool.
+	DataInCeph func(*core.State) *storage.Data
 	// ProofsInUse returns the machines that must not be powered on yet, because their VMs still have to start elsewhere.
 	ProofsInUse func(*core.State) []core.NodeName
 	// Impact returns whether the VMs of a silent machine work, and whether Ceph needs the machine.

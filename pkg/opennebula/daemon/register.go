@@ -32,6 +32,7 @@ func Register(d *plugin.Daemon) {
 	watchDatabases(d)
 	d.Own = append(d.Own, func(own *api.Own) { opennebula.OwnRepairs.Set(&own.Extra, j.Repairs.RepairsLeft()) })
 	d.CephAddresses = opennebula.CephAddressesOf
+	d.DataInCeph = opennebula.DataInCeph
 	d.ProofsInUse = opennebula.ProofsInUse
 }
 

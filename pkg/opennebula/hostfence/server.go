@@ -44,6 +44,13 @@ type Guards struct {
 
 // NewServer returns the fences of one daemon.
 func NewServer(daemon *access.Daemon, fences access.StorageFences, ceph Ceph, guards Guards) *Server {
+	ask := ceph.Ask
+	ceph.Ask = func(ctx context.Context, r helper.Request) (helper.Response, error) {
+		if r.Costs != nil {
+			r.Costs.Only = opennebula.DataInCeph(new(daemon.Cluster.State()))
+		}
+		return ask(ctx, r)
+	}
 	return &Server{Daemon: daemon, Fences: fences, Ceph: ceph, Guards: guards}
 }
 

@@ -119,15 +119,17 @@ func (c *Ceph) warm(ctx context.Context, volume core.VolumeSpec) {
 	})
 }
 
-// PowerOffCost returns what Ceph would lose if the node were powered off with its monitors and OSDs. The result is
-// empty if Ceph would lose nothing. After an error the cost is unknown.
-func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec) (string, error) {
+// PowerOffCost returns what Ceph would lose of some data if the node were powered off with its monitors and OSDs. The result
+// is empty if Ceph would lose nothing. After an error the cost is unknown.
+func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec, data *storage.Data) (string, error) {
 	if node == nil {
 		return "", nil
 	}
 	ctx, cancel := clock.WithTimeout(ctx, costTimeout)
 	defer cancel()
-	answer, err := c.inspector.Do(ctx, helper.Request{Limit: costTimeout, Costs: costsOf(*node)})
+	costs := costsOf(*node)
+	costs.Only = data
+	answer, err := c.inspector.Do(ctx, helper.Request{Limit: costTimeout, Costs: costs})
 	if err != nil {
 		reconnects(c.inspector, err)
 		return "", err

@@ -2,7 +2,6 @@ package ceph
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -46,25 +45,6 @@ type groupStates struct {
 		Name  string `json:"state_name"`
 		Count int
 	} `json:"pgs_by_state"`
-}
-
-// InactiveGroups returns how many placement groups serve no requests, from the response to `status`.
-func InactiveGroups(status []byte) (int, error) {
-	var s struct{ PGMap *groupStates }
-	if err := Unmarshal(status, &s); err != nil {
-		return 0, fmt.Errorf("read Ceph's status: %w", err)
-	}
-	if s.PGMap == nil {
-		return 0, errors.New("read Ceph's status: it lists no placement groups")
-	}
-	inactive := 0
-	for _, pgs := range s.PGMap.States {
-		state := strings.Split(pgs.Name, "+")
-		if !slices.Contains(state, "active") || slices.Contains(state, "stale") {
-			inactive += pgs.Count
-		}
-	}
-	return inactive, nil
 }
 
 // ParseHealth reads the responses to `status` and `osd dump`.

@@ -33,19 +33,3 @@ func TestHealthListsTheChecksThatAreNotMuted(t *testing.T) {
 		t.Errorf("%+v, %v", h, err)
 	}
 }
-
-func TestInactiveGroups(t *testing.T) {
-	const status = `{"pgmap": {"pgs_by_state": [
-		{"state_name": "active+undersized+degraded", "count": 1},
-		{"state_name": "undersized+peered", "count": 2},
-		{"state_name": "stale+active+clean", "count": 4},
-		{"state_name": "activating", "count": 8}]}}`
-	if got, err := InactiveGroups([]byte(status)); got != 14 || err != nil {
-		t.Errorf("got %d, %v, want 14", got, err)
-	}
-	for _, unusable := range []string{"", "{}", status[:40]} {
-		if _, err := InactiveGroups([]byte(unusable)); err == nil {
-			t.Errorf("%q is accepted", unusable)
-		}
-	}
-}

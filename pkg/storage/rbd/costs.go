@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/fault"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -46,55 +47,67 @@ func (c *Conn) Costs(of storage.Costs) (*storage.Cost, error) {
 	if err != nil {
 		return nil, err
 	}
-	if of.IncludeDown && len(osds.down) > 0 {
-		cost, err := c.costsOfDownOSDs(osds.down)
-		if err != nil || cost.Reason != "" {
-			return cost, err
-		}
-	}
-	return c.costsOfOSDs(osds.up)
+	cost, err := osds.Cost(c, of)
+	return &cost, err
 }
 
-// costsOfDownOSDs checks for unavailable data, because `osd ok-to-stop` ignores OSDs that are down.
-func (c *Conn) costsOfDownOSDs(osds []string) (*storage.Cost, error) {
+// listGroups is the command for the state of each placement group.
+var listGroups = map[string]any{"prefix": "pg dump", "dumpcontents": []string{"pgs_brief"}, "format": "json"}
+
+// InactiveGroups implements ceph.Groups. It needs the manager only if the monitors count an inactive group.
+func (c *Conn) InactiveGroups() ([]ceph.Group, error) {
 	status, err := c.command(map[string]any{"prefix": "status", "format": "json"})
 	if err != nil {
 		return nil, classify(err, "query Ceph's status")
 	}
-	inactive, err := ceph.InactiveGroups(status)
-	if err != nil || inactive == 0 {
-		return &storage.Cost{}, err
+	if count, err := ceph.CountInactiveGroups(status); err != nil || count == 0 {
+		return nil, err
 	}
-	return &storage.Cost{Reason: fmt.Sprintf("placement groups of Ceph's are unavailable while osd.%s there is down", strings.Join(osds, ", osd."))}, nil
+	dump, err := c.managerCommand(listGroups)
+	if err != nil {
+		return nil, classify(err, "query Ceph's manager for the placement groups that are inactive")
+	}
+	return ceph.ParseInactiveGroups(dump)
 }
 
-func (c *Conn) costsOfOSDs(osds []string) (*storage.Cost, error) {
-	if len(osds) == 0 {
-		return &storage.Cost{}, nil
+// GroupsAtRisk implements ceph.Groups.
+func (c *Conn) GroupsAtRisk(osds []string) (atRisk, unknown []ceph.Group, err error) {
+	out, err := c.managerCommand(map[string]any{"prefix": "osd ok-to-stop", "ids": osds, "format": "json"})
+	hasUnknownGroups := errno(err) == unix.EAGAIN && len(out) > 0 // a manager that is starting sends no report
+	if errno(err) == unix.EBUSY || hasUnknownGroups {
+		return ceph.ParseGroupsAtRisk(out)
 	}
-	text, err := json.Marshal(map[string]any{"prefix": "osd ok-to-stop", "ids": osds, "format": "json"})
+	return nil, nil, classify(err, "check with Ceph's manager whether OSDs may stop")
+}
+
+// PoolsOf implements ceph.Groups.
+func (c *Conn) PoolsOf(volume core.VolumeSpec) ([]string, error) {
+	img, err := c.open(volume, true)
+	if fault.HasCode(err, fault.CodeImageMissing) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = img.Close() }()
+	parts, err := c.objectsOf(volume, img)
+	var pools []string
+	for _, part := range parts {
+		pools = append(pools, part.pool)
+	}
+	return pools, err
+}
+
+func (c *Conn) managerCommand(args map[string]any) ([]byte, error) {
+	text, err := json.Marshal(args)
 	if err != nil {
 		return nil, fmt.Errorf("encode command: %w", err)
 	}
 	out, _, err := c.conn.MgrCommand([][]byte{text})
-	if errno(err) == unix.EBUSY {
-		return &storage.Cost{Reason: fmt.Sprintf("%s would become unavailable without osd.%s there", groups(out), strings.Join(osds, ", osd."))}, nil
-	}
 	if errno(err) == unix.ETIMEDOUT {
 		c.hung = true // librados stopped waiting, but a late response still writes to the call's memory
 	}
-	return &storage.Cost{}, classify(err, "check with Ceph's manager whether OSDs may stop")
-}
-
-// groups returns the number of placement groups in a response of the manager.
-func groups(out []byte) string {
-	var answer struct {
-		Bad int `json:"num_not_ok_pgs"`
-	}
-	if ceph.Unmarshal(out, &answer) != nil || answer.Bad == 0 {
-		return "placement groups of Ceph's"
-	}
-	return fmt.Sprintf("%d placement groups of Ceph's", answer.Bad)
+	return out, err
 }
 
 // monsAt are the monitors in quorum at the addresses.

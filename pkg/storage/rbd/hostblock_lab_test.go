@@ -194,7 +194,7 @@ func TestOSDThatRespondsIsNotMarkedDown(t *testing.T) {
 	if err != nil || len(marked.OSDs) > 0 {
 		t.Fatalf("marked %+v, %v", marked, err)
 	}
-	if osds, err := c.osdsAt(here); err != nil || len(osds.up) != 1 {
-		t.Errorf("up: %v, %v", osds.up, err)
+	if osds, err := c.osdsAt(here); err != nil || len(osds.Up) != 1 {
+		t.Errorf("up: %v, %v", osds.Up, err)
 	}
 }

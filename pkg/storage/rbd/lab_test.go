@@ -21,6 +21,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/nstest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph/cephtest"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover/takeovertest"
@@ -455,7 +456,7 @@ func TestCostsByManager(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if cost, err := control(t, "asker").costsOfOSDs(here.up); err == nil {
+		if cost, err := here.Cost(control(t, "asker"), storage.Costs{}); err == nil {
 			t.Errorf("no manager: %+v", cost)
 		}
 	})
@@ -475,14 +476,27 @@ func TestCostsByManager(t *testing.T) {
 		t.Fatalf("wait for the manager: %v %s", err, out)
 	}
 	asker := control(t, "asker")
-	cost, err := asker.costsOfOSDs(here.up)
-	for (errno(err) == unix.EAGAIN || asker.hung) && ctx.Err() == nil { // it still starts, or has not heard of every group yet
+	cost, err := here.Cost(asker, storage.Costs{})
+	for err != nil && ctx.Err() == nil { // it still starts, or has not heard of every group yet
 		if time.Sleep(200 * time.Millisecond); asker.hung {
 			asker = control(t, "asker")
 		}
-		cost, err = asker.costsOfOSDs(here.up)
+		cost, err = here.Cost(asker, storage.Costs{})
 	}
-	if err != nil || !strings.Contains(cost.Reason, "placement groups of Ceph's would become unavailable without osd.0 there") {
+	if err != nil || !strings.Contains(cost.Reason, "would become unavailable without osd.0 there") {
 		t.Errorf("the only OSD: %+v, %v", cost, err)
+	}
+	for pool, isNeeded := range map[string]bool{cephtest.Pool: true, "unrelated": false} {
+		cost, err := here.Cost(asker, storage.Costs{Only: &storage.Data{Pools: []string{pool}}})
+		if err != nil || (cost.Reason != "") != isNeeded {
+			t.Errorf("only pool %s: %+v, %v", pool, cost, err)
+		}
+	}
+	dump, err := asker.managerCommand(listGroups)
+	if err == nil {
+		_, err = ceph.ParseInactiveGroups(dump)
+	}
+	if err != nil {
+		t.Errorf("list the placement groups: %v: %s", err, dump)
 	}
 }

@@ -37,23 +37,23 @@ func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 	case r.MarkSilentDown && ceph.AnyResponds(context.Background(), osds.listening):
 		return &storage.Up{}, nil
 	case r.MarkSilentDown:
-		err = c.markDown(osds.up, false)
+		err = c.markDown(osds.Up, false)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &storage.Up{OSDs: osds.up}, nil
+	return &storage.Up{OSDs: osds.Up}, nil
 }
 
 // markDead marks a machine's OSDs down and dead. The blocklist entries are sent at the same time, so that they share the commit.
 func (c *Conn) markDead(osds machineOSDs, clients []string) error {
 	var adding sync.WaitGroup
 	defer adding.Wait()
-	if len(osds.up) > 0 {
+	if len(osds.Up) > 0 {
 		// A failure only costs time: the next holder checks the blocklist, and adds what is missing (I6).
 		adding.Go(func() { _ = c.BlocklistAll(context.Background(), clients) })
 	}
-	return c.markDown(slices.Concat(osds.up, osds.down), true) // one that was marked down without a proof still has its lease
+	return c.markDown(slices.Concat(osds.Up, osds.Down), true) // one that was marked down without a proof still has its lease
 }
 
 func (c *Conn) markDown(osds []string, dead bool) error {
@@ -69,7 +69,7 @@ func (c *Conn) markDown(osds []string, dead bool) error {
 
 // machineOSDs contains the IDs of the OSDs on one machine.
 type machineOSDs struct {
-	up, down  []string
+	ceph.MachineOSDs
 	listening []netip.AddrPort // the addresses of those that are up
 }
 
@@ -81,20 +81,22 @@ func (c *Conn) osdsAt(at []netip.Addr) (machineOSDs, error) {
 			Up     int
 			Public addresses `json:"public_addrs"`
 		}
+		Pools []ceph.MappedPool
 	}
 	var found machineOSDs
 	if err := c.query(map[string]any{"prefix": "osd dump"}, &dump); err != nil {
 		return found, err
 	}
+	found.Pools = dump.Pools
 	for _, o := range dump.OSDs {
 		if !o.Public.at(at) {
 			continue
 		}
 		if o.Up != 1 {
-			found.down = append(found.down, strconv.Itoa(o.ID))
+			found.Down = append(found.Down, strconv.Itoa(o.ID))
 			continue
 		}
-		found.up = append(found.up, strconv.Itoa(o.ID))
+		found.Up = append(found.Up, strconv.Itoa(o.ID))
 		for _, one := range o.Public.List {
 			if address, err := netip.ParseAddrPort(one.Addr); err == nil {
 				found.listening = append(found.listening, address)
