@@ -14,7 +14,7 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 		return d.answerStandaloneHost(r)
 	}
 	f, ordered := d.fenceFor(r)
-	_, off := d.s.lastNodeProof(r.BootID)
+	off := d.s.provenOff(r.BootID) && !d.awaitsBoot(r.Node, r.BootID)
 	sign := d.s.evidenceOfRunning(d.v, r.Node)
 	// Heartbeats may still arrive for a moment after the power-off was ordered.
 	goingDown := ordered && d.s.isGoingDown(f, d.now)

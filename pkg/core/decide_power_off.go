@@ -185,13 +185,13 @@ func (s *Spec) hasBMC(name NodeName) bool {
 }
 
 // bootIsOver reports whether the node has rebooted, or the boot is proven off. A power-off would then hit the next
-// boot, which may hold services again.
+// boot, which may hold services again. That is accepted after keepone's own power-on, if no such boot is heard.
 func (d *decider) bootIsOver(name NodeName, boot BootID) bool {
 	if d.hasRebooted(name, boot) {
 		return true
 	}
 	// I3: a heartbeat after the proof shows that the BMC was wrong, and that the boot still runs.
-	return d.s.provenOff(boot) && !d.heardAfterProof(name, boot)
+	return d.s.provenOff(boot) && !d.heardAfterProof(name, boot) && !d.awaitsBoot(name, boot)
 }
 
 // hasRebooted reports whether State or the node's heartbeats show another boot than the given one.

@@ -208,6 +208,8 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	case d.heardAfterProof(r.Node, r.BootID):
 		// I3: otherwise Pacemaker would start elsewhere what still runs there
 		return RequestOpen, ""
+	case d.awaitsBoot(r.Node, r.BootID):
+		return RequestOpen, "" // it needs a new proof
 	case (off || node.State == NodeFenced) && v.isOnlineWithAnother(r.BootID):
 		// I3: the proof is older than the request, and the node has booted again since.
 		return RequestFailed, fmt.Sprintf("%s has just rebooted: request it again", r.Node)

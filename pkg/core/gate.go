@@ -94,6 +94,7 @@ func (v Verdict) refusal() string {
 var (
 	automaticPowerOffs = []InterventionKind{PowerOffByPacemaker, PowerOffByPolicy, PowerOffForFailover, PowerOffForVMs}
 	allPowerOffs       = append([]InterventionKind{PowerOffByOperator}, automaticPowerOffs...)
+	allAutomatic       = append([]InterventionKind{StorageFenceForVMs, PowerOffForMembership}, automaticPowerOffs...)
 	// Nobody has chosen these. keepone concludes them from silence alone.
 	forSilence = []InterventionKind{PowerOffForFailover, PowerOffForVMs, StorageFenceForVMs, PowerOffForMembership}
 	// These must do more good than harm, so they need an Impact.
@@ -132,7 +133,8 @@ var waits = []struct {
 	{RuleNetworkEvent, forSilence, gate.waitForNetworkEvent},
 	{RuleNetworkEvent, forSilence, gate.waitForUnobservedSilence},
 	{RuleLostQuorum, byImpact, gate.waitAfterLostQuorum},
-	{RuleSlowBoot, append([]InterventionKind{StorageFenceForVMs, PowerOffForMembership}, automaticPowerOffs...), gate.waitForSlowBoot},
+	{RuleSlowBoot, allAutomatic, gate.waitForSlowBoot},
+	{RuleSlowBoot, allAutomatic, gate.waitAfterOwnPowerOn},
 	{RuleShutdown, forSilence, gate.waitForShutdown},
 	{RuleDrain, forSilence, gate.waitForDrain},
 }

@@ -224,6 +224,14 @@ func (g gate) waitForSlowBoot() (Time, string) {
 	return g.now.Add(slowBootTime - longest), "the other nodes have just booted or reconnected, and it may be slower"
 }
 
+func (g gate) waitAfterOwnPowerOn() (Time, string) {
+	cameOn, isOwn := g.s.OwnPowerOn(g.Machine)
+	if !isOwn {
+		return 0, ""
+	}
+	return cameOn.Add(slowBootTime), fmt.Sprintf("keepone has powered it on, and a boot gets %s", formatWait(slowBootTime))
+}
+
 func (g gate) waitForShutdown() (Time, string) {
 	// Cluster time stands still while no daemon counts it, so the silence may seem to be older than what has preceded it.
 	silent := max(g.fellSilent(g.Machine), g.s.Tables[TableShutdowns][string(g.Machine)].At, g.s.Machines[g.Machine].Booted)

@@ -143,18 +143,43 @@ func (s *State) isWantedOff(f Fence) bool {
 	})
 }
 
-// wasOffBefore reports whether the machine had to be powered off twice within an hour. powerOnVeto checks the same by
-// the power-offs, which State forgets after some time.
+// wasOffBefore reports whether the machine had to be powered off twice within an hour, or has not booted after a power-on.
+// powerOnVeto checks the former by the power-offs, which State forgets after some time.
 func (s *State) wasOffBefore(f Fence) bool {
 	return slices.ContainsFunc(s.Fences, func(old Fence) bool {
 		isEarlier := old.Node == f.Node && old.ID < f.ID
 		wasOff := old.PowerOn != nil || (old.WholeNode && old.State == FenceConfirmed)
-		return isEarlier && wasOff && f.Ordered.Sub(old.Closed) < powerOffWindow
+		isSameBoot := old.BootID == f.BootID
+		return isEarlier && wasOff && (isSameBoot || f.Ordered.Sub(old.Closed) < powerOffWindow)
 	})
 }
 
+// OwnPowerOn returns when a node came on that keepone has powered on after its last proof, and that has not been heard since.
+// keepone may power such a node off again, because its own order has refuted the proof that the node's VMs need. A node that
+// somebody else has switched on is left to them (I10).
+func (s *State) OwnPowerOn(name NodeName) (cameOn Time, isOwn bool) {
+	node, isNode := s.Nodes[name]
+	proof, isProven := s.LastProof(name)
+	if !isNode || !isProven || s.storedRefutation(name, proof) != RefutedByPower {
+		return 0, false
+	}
+	cameOn = s.Tables[TableRefutedProofs][string(name)].At
+	return cameOn, slices.ContainsFunc(s.Fences, func(f Fence) bool {
+		if f.BootID != node.BootID || f.PowerOn == nil {
+			return false
+		}
+		return f.PowerOn.At >= proof.At && cameOn.Sub(f.PowerOn.At) < slowBootTime
+	})
+}
+
+// awaitsBoot reports whether keepone has powered a node on after the proof about its last known boot.
+func (d *decider) awaitsBoot(name NodeName, boot BootID) bool {
+	_, isOwn := d.s.OwnPowerOn(name)
+	return isOwn && !d.hasRebooted(name, boot)
+}
+
 // isProofInUse reports whether the power-on has to wait for the machine's VMs. A BMC that reports on refutes the proof
-// with which they start elsewhere (I3), and they would stay down if the machine did not come back.
+// with which they start elsewhere (I3), and they would wait until the machine has booted, or has failed to.
 func (s *State) isProofInUse(v View, f Fence, now Time) bool {
 	_, isRequested := s.OpenHostFence(f.Node)
 	return now.Sub(f.Closed) < maxProofUse && (isRequested || slices.Contains(v.ProofsInUse, f.Node))

@@ -139,3 +139,45 @@ func TestAnyMemberRecordsAPowerOn(t *testing.T) {
 		t.Error("a member may add any event about a fence")
 	}
 }
+
+// poweredOnAgain powers the lost node c off for its VMs, and on again. Its BMC reports on after some time.
+func poweredOnAgain(after time.Duration) step {
+	order := func(x *situation) { commit(PowerOn{Fence: x.fence().ID, By: "a"})(x) }
+	cameOn := commit(SetRow{Table: TableRefutedProofs, Key: "c", Value: RefutedByPower.rowValue()})
+	return together(
+		editSpec(func(s *Spec) { s.PowerOn = true }), commit(hostFenceC), requestsHandled, powerOffBegun, provenOffByBMC, requestsHandled,
+		downFor("c", 24*time.Hour), elapse(time.Second), order, elapse(after), cameOn,
+	)
+}
+
+func TestOwnPowerOnIsRevocable(t *testing.T) {
+	own := poweredOnAgain(time.Second)
+	checkValues(t, ruleFor(Intervention{Kind: PowerOffForVMs, Machine: "c", Impact: &Impact{}}), variants[string]{
+		"it may be booting":               expect("slow-boot 1m0s", own, elapse(4*time.Minute)),
+		"it has failed to boot":           expect("", own, elapse(5*time.Minute)),
+		"somebody else has powered it on": expect("rebooting", poweredOnAgain(time.Hour), elapse(time.Hour)),
+	}, lost("c"))
+
+	heardAgain := editView("c", func(v *NodeView) { *v = NodeView{Live: LiveOnline, BootID: "c2"} })
+	powersOff := func(x *situation) bool {
+		f := x.after((*decider).requests).fence()
+		return f.Open() && f.MayPowerOff
+	}
+	checkValues(t, powersOff, variants[bool]{
+		"it may be booting":     expect(false, elapse(4*time.Minute), commit(hostFenceC)),
+		"it has failed to boot": expect(true, elapse(5*time.Minute), commit(hostFenceC)),
+		"it has just booted":    expect(false, elapse(5*time.Minute), commit(hostFenceC), heardAgain),
+		"an operator says so":   expect(true, elapse(time.Second), commit(AddRequest{RequestKind: RequestFence, Node: "c", By: "op"})),
+	}, lost("c"), own)
+}
+
+func TestNodeThatHasFailedToBootStaysOff(t *testing.T) {
+	x := newSituation(t, lost("c"), poweredOnAgain(time.Second), elapse(2*time.Hour),
+		commit(hostFenceC), requestsHandled, elapse(time.Second), powerOffBegun, provenOffByBMC, requestsHandled)
+	if _, isOff := x.s.FencedNode(x.v, "c"); !isOff {
+		t.Fatalf("the node has no new proof: %+v", x.fence())
+	}
+	if f := x.after((*decider).powerOnNodes).fence(); f.PowerOn != nil {
+		t.Errorf("it is powered on again: %+v", f.PowerOn)
+	}
+}

@@ -45,7 +45,15 @@ func needsProof(s *core.State, service core.ServiceSpec, machine core.NodeName) 
 	}
 	// VMs that wait for their host or for capacity are not counted, because they gain from the power-on.
 	stopped := StoppedOf(s, service.Name)
-	return len(loss.StartingVMs()) > 0 || (stopped.IsDue() && len(stopped.Starting()) > 0)
+	if len(loss.StartingVMs()) > 0 || awaitsTurn(loss.AllWaits()) {
+		return true
+	}
+	return stopped.IsDue() && (len(stopped.Starting()) > 0 || awaitsTurn(stopped.Waits))
+}
+
+// awaitsTurn reports whether some VMs wait only for the start order.
+func awaitsTurn(waits []Wait) bool {
+	return slices.ContainsFunc(waits, func(w Wait) bool { return w.For == ForOrder })
 }
 
 func hasRequestedFence(s *core.State, service core.ServiceName, machine core.NodeName) bool {

@@ -22,6 +22,7 @@ func TestProofsInUse(t *testing.T) {
 		"the row is of an earlier loss": {`{"Down":99}`, nil, true},
 		"a VM is being started":         {`{"Down":100,"Open":true,"Pending":[1]}`, nil, true},
 		"a VM waits for its host":       {`{"Down":100,"Open":true,"Pending":[1],"Waits":[{"for":"host","vms":[1]}]}`, nil, false},
+		"a VM waits for its turn":       {`{"Down":100,"Open":true,"Pending":[1],"Waits":[{"for":"order","vms":[1]}]}`, nil, true},
 		"not a host of OpenNebula":      {`{"Down":100}`, nil, false},
 		"only the hook covers it":       {`{"Down":100}`, requested, true},
 		"restart by the hook":           {restarted, func(s *core.State) { s.Spec.Services[0].Guests.ByHook = true }, true},

@@ -150,7 +150,7 @@ func (w *World) levelsRest(n *node) bool {
 func (w *World) canProveOff(n *node) bool {
 	bmc, pdu := *n.bmc, n.pdu
 	bmc.slow, pdu.slow = 0, 0
-	return bmc.well() && pdu.well() && !w.isDistrusted(n) && !w.mayStillBeBooting(n)
+	return bmc.well() && pdu.well() && !w.isDistrusted(n) && !w.mayStillBeBooting(n) && !n.seemsToBoot()
 }
 
 // isDistrusted reports whether keepone still has a problem with a device that has been repaired, or has seemed to lie.
@@ -164,13 +164,14 @@ const instantBoot = 1500 * time.Millisecond
 
 // mayStillBeBooting reports whether a machine is off while its outlets are on. keepone does not switch them off while the
 // machine may only be slower to boot than the others. Outlets that have reported off and then on look like a power-on too.
-// docs/dev/safety.md leaves such a node to the operator, and gives a standalone host five minutes.
+// docs/dev/safety.md leaves such a node to the operator unless keepone has powered it on, and gives other machines five minutes.
 func (w *World) mayStillBeBooting(n *node) bool {
 	if n.power || w.shape.Devices != onlyOutlets || n.pdu.isCut() {
 		return false
 	}
 	state := w.raft.newest()
-	isLeftToOperator := !n.outside && state.Refutation(core.View{}, n.name) == core.RefutedByPower
+	_, isOwnPowerOn := state.OwnPowerOn(n.name)
+	isLeftToOperator := !n.outside && !isOwnPowerOn && state.Refutation(core.View{}, n.name) == core.RefutedByPower
 	return w.afterOutage(n) || isLeftToOperator || state.MayBeBooting(core.View{}, n.name, w.clusterNow())
 }
 

@@ -43,7 +43,7 @@ func newFaultSet() *faultSet {
 
 // harmless are faults that do not switch off the checks that VMs restart, that a cluster comes back with the mains,
 // and that a failed upgrade is rolled back. Those checks look at the nodes and devices that remain.
-var harmless = []string{"bmc-slow", "outlets-slow", "bmc-dead", "pull-plug", "unreachable", "ups-silent", "ups-stuck", "ups-shutdown-flag", "pause", "drivers-mute", "upgrade-fails", "on-battery", "battery-low"}
+var harmless = []string{"bmc-slow", "outlets-slow", "bmc-dead", "pull-plug", "unreachable", "ups-silent", "ups-stuck", "ups-shutdown-flag", "pause", "boot-fails", "drivers-mute", "upgrade-fails", "on-battery", "battery-low"}
 
 func (f *faultSet) onlyHarmless() bool { return f.harmful == 0 }
 

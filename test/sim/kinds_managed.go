@@ -71,7 +71,7 @@ var pacemakerLosing = []string{"corosync-isolated", "corosync-partition", "other
 var drawn = slices.Concat(commands, diskCommands)
 
 func init() {
-	commands = slices.Concat(drawn, poolCommands, predictionCommands, pacemakerCommands, watchdogCommands, scriptCommands, uplinkCommands, planCommands, rollCommands, vmCommands, storageFenceCommands, outletCommands, pathCommands, ordinaryCommands)
+	commands = slices.Concat(drawn, poolCommands, bootCommands, predictionCommands, pacemakerCommands, watchdogCommands, scriptCommands, uplinkCommands, planCommands, rollCommands, vmCommands, storageFenceCommands, outletCommands, pathCommands, ordinaryCommands)
 }
 
 // split returns a partition that has so many percent of the nodes on n's side.

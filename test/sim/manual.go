@@ -24,6 +24,7 @@ var manual = []struct {
 		{"predicted-power-cut", "NODE", "`power-cut`, whose outcome must match what `what-if`, `vm list`, `doctor` and the status have said just before"},
 		{"predicted-pull-plug", "NODE", "The same with the BMC"},
 		{"boot", "NODE", "The node has power again and boots"},
+		{"boot-fails", "NODE", "Each self-test of the machine hangs until the end of the fault, while its BMC reports on"},
 		{"reboot", "NODE", "The node loses its power, and boots after a quarter of the time given by `for`"},
 		{"reboot-storm", "NODE", "`much` percent of the nodes, this one first, lose their power one after the other and boot"},
 		{"pause", "NODE", "All processes of the node stop. Its power stays on"},

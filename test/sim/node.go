@@ -32,6 +32,8 @@ type node struct {
 	isPlugPulled     bool          // its BMC has no power either
 	isBMCPortDown    bool
 	isInSelfTest     bool          // nothing runs there, and its BMC reports on
+	failsToBoot      bool          // each self-test lasts forever
+	selfTestSince    time.Duration // of such a machine
 	hasBootedAtOnce  bool          // within instantBoot after a loss of power
 	belied           bool          // a fence device reported off while it was on, in this boot
 	beliedAt         time.Duration // last
@@ -192,6 +194,10 @@ func (n *node) powerOffByDevice() {
 // boot switches the node on.
 func (n *node) boot() {
 	if n.power {
+		return
+	}
+	if n.failsToBoot {
+		n.hangInSelfTest()
 		return
 	}
 	n.power, n.shutDown, n.isFencedOff = true, false, false

@@ -62,7 +62,8 @@ func (s *Server) awaitPatience(ctx context.Context, service core.ServiceName, ma
 func (s *Server) needsNoPowerOff(ctx context.Context, state *core.State, view core.View, machine core.NodeName) bool {
 	if state.Spec.Host(machine) == nil {
 		_, isProven := state.LastProof(machine)
-		return isProven && state.Refutation(view, machine) != core.RefutedByHeartbeat
+		_, mayBePoweredOffAgain := state.OwnPowerOn(machine)
+		return isProven && !mayBePoweredOffAgain && state.Refutation(view, machine) != core.RefutedByHeartbeat
 	}
 	isOff, err := s.IsOff(ctx, machine)
 	return err == nil && isOff
