@@ -174,7 +174,7 @@ func TestNoticesAWrongStorageFence(t *testing.T) {
 		},
 	} {
 		t.Run(want, func(t *testing.T) {
-			w := vmWorld(t, "", 3*time.Second)
+			w := vmWorld(t, "", 10*time.Second) // after keepone's first comparison with the blocklist, which would undo the harm
 			harm(w.cloud, w.cloud.hosts[2], w.cloud.vms[4])
 			wantBroken(t, w, want)
 		})

@@ -74,7 +74,13 @@ func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine c
 		found.Obstacle = inherited
 		return found, nil
 	}
-	err = k.Ceph.CheckPermissions(ctx, opennebula.Pools(state))
+	isBlocked, err := k.recordFences(ctx, state, map[core.NodeName][]netip.Addr{machine: found.Addresses})
+	if isBlocked && err == nil {
+		return found, errStillBlocked
+	}
+	if err == nil {
+		err = k.Ceph.CheckPermissions(ctx, opennebula.Pools(state))
+	}
 	if err == nil {
 		err = k.compareClients(ctx, state, host, slices.Concat(own.Local, own.Sources), &found)
 	}

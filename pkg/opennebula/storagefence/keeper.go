@@ -49,11 +49,12 @@ var (
 	checkTask   = taskKind{"find the host's addresses in Ceph", time.Hour, 2 * time.Second, 5 * time.Minute}
 	releaseTask = taskKind{"release the host from its storage fence", time.Second, time.Second, 30 * time.Second}
 	// loginTask is releaseTask for a machine that is still silent.
-	loginTask     = taskKind{"log in to the host that is cut off", 30 * time.Second, 30 * time.Second, 30 * time.Second}
-	verifyTask    = taskKind{"verify the host's storage fence", 15 * time.Second, 15 * time.Second, time.Minute}
-	refusalTask   = taskKind{"check whether Ceph refuses this node", 3 * time.Second, 3 * time.Second, 3 * time.Second}
-	lateEntryTask = taskKind{"check that the host stays released", 15 * time.Second, 15 * time.Second, time.Minute}
-	forgetTask    = taskKind{"forget the removed host", time.Minute, 5 * time.Second, 5 * time.Minute}
+	loginTask      = taskKind{"log in to the host that is cut off", 30 * time.Second, 30 * time.Second, 30 * time.Second}
+	verifyTask     = taskKind{"verify the host's storage fence", 15 * time.Second, 15 * time.Second, time.Minute}
+	refusalTask    = taskKind{"check whether Ceph refuses this node", 3 * time.Second, 3 * time.Second, 3 * time.Second}
+	lateEntryTask  = taskKind{"check that the host stays released", 15 * time.Second, 15 * time.Second, time.Minute}
+	unrecordedTask = taskKind{"compare Ceph's blocklist with the storage fences", time.Hour, time.Second, time.Minute}
+	forgetTask     = taskKind{"forget the removed host", time.Minute, 5 * time.Second, 5 * time.Minute}
 )
 
 const (
@@ -75,7 +76,7 @@ type taskKey struct {
 	machine core.NodeName
 }
 
-// task is a job for one machine.
+// task is a job for one machine, or for all machines of a front-end.
 type task struct {
 	taskKey
 	about string // the task runs immediately if this changes
@@ -173,7 +174,13 @@ func (k *Keeper) tasks(state *core.State, now time.Time) []task {
 	all := k.ownTasks(state, startedAlone)
 	for _, service := range state.ServiceNames() {
 		grant := state.Services[service].Grant
-		if grant != nil && grant.Node == k.Node && grant.Phase == core.PhaseRunning {
+		if grant == nil || grant.Node != k.Node {
+			continue
+		}
+		if t, isNeeded := k.blocklistTask(state, service); isNeeded {
+			all = append(all, t)
+		}
+		if grant.Phase == core.PhaseRunning {
 			all = append(all, k.fenceTasks(state, service)...)
 			all = append(all, k.announcements(state, service)...)
 			all = append(all, k.hostChecks(state, service)...)
@@ -221,7 +228,7 @@ func (k *Keeper) ownTasks(state *core.State, startedAlone bool) (all []task) {
 		add(checkTask, about, func(ctx context.Context) error { return k.checkAddresses(ctx, k.Node, k.Local) })
 	}
 	if r.Step == opennebula.FenceReleased && r.age() < lateEntryTime {
-		add(lateEntryTask, "", func(ctx context.Context) error { return k.findLateEntry(ctx, k.Node) })
+		add(lateEntryTask, "", func(ctx context.Context) error { return k.findUnrecordedFences(ctx, []core.NodeName{k.Node}) })
 	}
 	return all
 }
@@ -249,9 +256,6 @@ func (k *Keeper) fenceTasks(state *core.State, service core.ServiceName) (all []
 			all = append(all, task{taskKey: taskKey{kind, machine}, run: run})
 		}
 		if !r.IsActive() {
-			if state.Spec.Host(machine) != nil && r.age() < lateEntryTime {
-				add(lateEntryTask, func(ctx context.Context) error { return k.findLateEntry(ctx, machine) })
-			}
 			continue
 		}
 		view := k.View(*state)

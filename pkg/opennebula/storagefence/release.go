@@ -175,23 +175,6 @@ func (k *Keeper) destroyIfRefused(ctx context.Context) error {
 	return k.kill(ctx, k.Node, k.Local, old)
 }
 
-// findLateEntry reopens a released fence whose machine is on the blocklist again. A node that was paused, or a monitor
-// without a quorum, can deliver a command long after its deadline.
-func (k *Keeper) findLateEntry(ctx context.Context, machine core.NodeName) error {
-	r := readRecord(k.Cluster, machine)
-	if r.Step != opennebula.FenceReleased {
-		return nil
-	}
-	r.Addresses = r.ownAddresses() // I3: another entry belongs to the fence of the address's next owner
-	isBlocked, err := k.isBlocked(ctx, r.StorageFence)
-	if err != nil || !isBlocked {
-		return err
-	}
-	now := k.Cluster.Now()
-	r.StorageFence = opennebula.StorageFence{Service: r.Service, Addresses: r.Addresses, Heard: now, Began: now}
-	return r.commit(ctx, opennebula.FenceCleaning, fmt.Sprintf("%s is on Ceph's blocklist again after its release, so its VMs have lost their disks and are restarted", machine))
-}
-
 // forget removes the rows of a machine that has left the cluster. Nothing can show that its old copies are gone, so its
 // fence stays until an operator has removed the entries.
 func (k *Keeper) forget(ctx context.Context, machine core.NodeName) error {

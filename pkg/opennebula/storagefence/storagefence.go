@@ -6,9 +6,10 @@
 //	coverage.go      decides which VMs the entries keep from writing
 //	reassigned.go    spares a machine that has got the address of a fenced host
 //	release.go       destroys the old copies on a host that is back, and removes the entries
+//	unrecorded.go    finds the entries for which State has no fence
 //	announce.go      directs the switches to the VMs that have moved
 //	addresses.go     finds the addresses of a host in advance
-//	keeper.go        the loop that runs the last three on every node
+//	keeper.go        the loop that runs the last four on every node
 //
 // A fence goes through the steps of opennebula.FenceStep. Each commit requires the row to be unchanged, so a fence and a
 // release of the same host exclude each other.
