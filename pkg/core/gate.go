@@ -145,24 +145,43 @@ func Gate(s *State, v View, now Time, i Intervention) Verdict {
 	return (&decider{s: *s, v: v, now: max(now, s.Now)}).verdict(i)
 }
 
+// GateIfSilent returns the rule without a deadline that would withhold an intervention if the machine's heartbeats stopped now.
+// Patience returns the wait. Without an Impact it assumes that Ceph consents.
+func GateIfSilent(s *State, v View, now Time, i Intervention) Verdict {
+	d := &decider{s: *s, v: v.withSilent(i.Machine), now: max(now, s.Now)}
+	return d.question(i).firstObjection()
+}
+
 // gate is one question to Gate.
 type gate struct {
 	*decider
 	Intervention
 }
 
-func (d *decider) verdict(i Intervention) Verdict {
+func (d *decider) question(i Intervention) gate {
 	if i.BootID == "" {
 		i.BootID = d.s.Nodes[i.Machine].BootID
 	}
-	g := gate{d, i}
+	return gate{d, i}
+}
+
+// firstObjection returns the verdict of the rules in objections.
+func (g gate) firstObjection() Verdict {
 	for _, objection := range objections {
-		if !slices.Contains(objection.kinds, i.Kind) {
+		if !slices.Contains(objection.kinds, g.Kind) {
 			continue
 		}
 		if reason := objection.reason(g); reason != "" {
 			return Verdict{Rule: objection.rule, Reason: reason}
 		}
+	}
+	return Verdict{}
+}
+
+func (d *decider) verdict(i Intervention) Verdict {
+	g := d.question(i)
+	if objection := g.firstObjection(); !objection.Allows() {
+		return objection
 	}
 	verdict := g.longestWait()
 	if verdict.Allows() && i.Impact == nil && slices.Contains(byImpact, i.Kind) {
@@ -241,13 +260,14 @@ func (g gate) isDisabledByOperator() string {
 }
 
 // areMostHostsSilent applies only to power-offs. Hosts don't hang all at once, but they do lose their power supply together.
+// A host that fell silent at another time says nothing about this one.
 func (g gate) areMostHostsSilent() string {
 	if !g.isStandalone() {
 		return ""
 	}
 	silent, online := 0, 0
 	for _, host := range g.s.Spec.Hosts {
-		if g.isSilentWithoutProof(host.Name) {
+		if g.isSilentWithoutProof(host.Name) && g.isTogether(g.fellSilent(host.Name)) {
 			silent++
 		}
 		if g.v.Hosts[host.Name].Live == LiveOnline {

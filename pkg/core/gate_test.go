@@ -145,6 +145,8 @@ func TestMostHostsAreSilent(t *testing.T) {
 		"two of two":              expect("most-hosts", second),
 		"two of three":            expect("most-hosts", second, guarded("h3")),
 		"two of four":             expect("", second, guarded("h3"), guarded("h4")),
+		"one was lost earlier":    expect("", downFor("h2", time.Hour+time.Minute)),
+		"one was lost later":      expect("", downFor("h2", 59*time.Minute)),
 		"the other one is a node": expect("", downFor("c", time.Hour)),
 	}, aDayLater, downFor("h1", time.Hour))
 }
@@ -224,4 +226,23 @@ func TestEarlyRequestOfAFrontEndNeverPowersOff(t *testing.T) {
 	if f := x.after((*decider).updateFences).fence(); f.Attempt != 2 || f.MayPowerOff {
 		t.Errorf("the fence of a host is %+v", f)
 	}
+}
+
+func TestGateIfSilent(t *testing.T) {
+	rule := func(x *situation) GateRule {
+		heard := fmt.Sprint(x.v.Nodes["c"].Live, x.s.heardBy(x.v, "c"))
+		verdict := GateIfSilent(&x.s, x.v, x.s.Now, Intervention{Kind: PowerOffForVMs, Machine: "c"})
+		if heard != fmt.Sprint(x.v.Nodes["c"].Live, x.s.heardBy(x.v, "c")) {
+			t.Error("the caller's view has changed")
+		}
+		return verdict.Rule
+	}
+	atLimit := func(x *situation) {
+		x.s.Spec.PowerOffsPerHour = 1
+		x.s.PowerOffs = []PowerOff{{Node: "b", BootID: "b0", At: x.s.Now}}
+	}
+	checkValues(t, rule, variants[GateRule]{
+		"healthy":      expect[GateRule](""),
+		"at the limit": expect(RuleLimit, atLimit),
+	}, aDayLater, editView("b", func(v *NodeView) { v.Report.HeartbeatsFrom = []NodeName{"a", "b", "c"} }))
 }

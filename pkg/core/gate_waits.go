@@ -27,15 +27,30 @@ const (
 // Patience returns the wait that a machine gets before keepone powers it off or cuts it off for its VMs. For a machine
 // that is online, it assumes that its heartbeats stop now. Other rules of the gate may still object after the wait.
 func Patience(s *State, v View, now Time, i Intervention) Verdict {
-	if node := v.Nodes[i.Machine]; node.Live == LiveOnline {
-		v.Nodes = maps.Clone(v.Nodes)
-		v.Nodes[i.Machine] = NodeView{Live: LiveDown, BootID: node.BootID}
-	}
-	if host := v.Hosts[i.Machine]; host.Live == LiveOnline {
+	return gate{&decider{s: *s, v: v.withSilent(i.Machine), now: max(now, s.Now)}, i}.longestWait()
+}
+
+// withSilent returns the view in which the heartbeats of a machine that is online have just stopped for every member.
+func (v View) withSilent(machine NodeName) View {
+	if host := v.Hosts[machine]; host.Live == LiveOnline {
 		v.Hosts = maps.Clone(v.Hosts)
-		v.Hosts[i.Machine] = HostView{Live: LiveDown, BootID: host.BootID}
+		v.Hosts[machine] = HostView{Live: LiveDown, BootID: host.BootID}
 	}
-	return gate{&decider{s: *s, v: v, now: max(now, s.Now)}, i}.longestWait()
+	if v.Nodes[machine].Live != LiveOnline {
+		return v
+	}
+	v.Nodes = maps.Clone(v.Nodes)
+	v.Nodes[machine] = NodeView{Live: LiveDown, BootID: v.Nodes[machine].BootID}
+	for name, other := range v.Nodes {
+		if other.Report == nil {
+			continue
+		}
+		report := *other.Report
+		report.HeartbeatsFrom = slices.DeleteFunc(slices.Clone(report.HeartbeatsFrom), func(from NodeName) bool { return from == machine })
+		other.Report = &report
+		v.Nodes[name] = other
+	}
+	return v
 }
 
 // PatienceOfAnyLeader is Patience for a prediction, which can't know who will lead after the loss. A node that was unreachable
@@ -123,15 +138,19 @@ func (g gate) waitForSilence() (Time, string) {
 	return g.afterSilence(after), fmt.Sprintf("a silent machine gets %s to return", formatWait(after))
 }
 
+// isTogether reports whether a silence that began at some time may have the same cause as that of the machine.
+func (g gate) isTogether(began Time) bool {
+	return began.Sub(g.fellSilent(g.Machine)).Abs() <= togetherWithin
+}
+
 // waitForNetworkEvent also counts the machines that are back, because the last port of a switch may open much later.
 func (g gate) waitForNetworkEvent() (Time, string) {
 	if !g.sendsHeartbeats(g.Machine) {
 		return 0, ""
 	}
-	began := g.fellSilent(g.Machine)
 	var others []NodeName
 	addIfTogether := func(name NodeName, at Time) {
-		if name != g.Machine && at.Sub(began).Abs() <= togetherWithin {
+		if name != g.Machine && g.isTogether(at) {
 			others = append(others, name)
 		}
 	}

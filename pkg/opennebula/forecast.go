@@ -95,6 +95,7 @@ func ForecastText(w io.Writer, loss report.WhatIf, all []Forecast, style termina
 func UnpluggedForecastText(w io.Writer, loss report.WhatIf, all []Forecast, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	loss.BMC = loss.Unplugged.BMC
+	loss.ByOutlets = loss.BMC == ""
 	loss.Services = loss.Unplugged.Services
 	for _, f := range all {
 		if f.isEmpty() {
@@ -120,6 +121,8 @@ func (f Forecast) printOutcome(p *terminal.Printer, loss report.WhatIf) []Wait {
 	text := forecastSentence(node, f.Starts, waits)
 	until := f.frontEndObstacle(loss)
 	switch fence := f.StorageFence; {
+	case loss.ByOutlets && loss.NotPoweredOff != "" && until == "":
+		until = "keepone may switch its outlets off"
 	case loss.BMC == "" || loss.NoAction != "":
 	case fence == nil: // nothing is known about it, so nothing is promised
 		until = fmt.Sprintf("you confirm that %s is off", node)

@@ -28,6 +28,7 @@ func TestForecastPromisesNoStartThatSomethingPrevents(t *testing.T) {
 		"the quorum is lost":         {report.WhatIf{NoAction: "no quorum"}, starts, "would stay down until the cluster has a quorum again. Then " + restart},
 		"the BMC is dead":            {report.WhatIf{BMC: "no response"}, starts, "would stay down until you confirm that n1 is off. Then " + restart},
 		"there is no storage fence":  {report.WhatIf{BMC: "no response"}, noFence, "would stay down and wait for an operator. keepone can't cut n1 off"},
+		"its outlets stay on":        {report.WhatIf{ByOutlets: true, NotPoweredOff: "limit"}, starts, "would stay down until keepone may switch its outlets off"},
 		"the node has no VMs":        {report.WhatIf{NoAction: "no quorum"}, Forecast{Service: "one"}, "n1 runs no VM of one."},
 		"OpenNebula is unreachable":  {report.WhatIf{}, Forecast{Unknown: "timeout"}, "There is no prediction for the VMs of n1: timeout"},
 		"there is no room":           {report.WhatIf{}, Forecast{Waits: AddWait(nil, ForCapacity, "no room", 7, "db")}, "1 VM of n1 would wait for capacity."},

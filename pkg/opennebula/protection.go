@@ -149,6 +149,7 @@ const (
 	ReasonTPM              ReasonKind = "tpm"
 	ReasonUEFI             ReasonKind = "uefi-variables"
 	ReasonOutsideCeph      ReasonKind = "outside-ceph"
+	ReasonSharedDisk       ReasonKind = "shared-disk"
 	ReasonOperator         ReasonKind = "needs-operator"
 )
 
@@ -170,6 +171,7 @@ const (
 	ReasonHostLost           ReasonKind = "host-lost"
 	ReasonHostDisabled       ReasonKind = "host-disabled"
 	ReasonNoFenceDevice      ReasonKind = "no-fence-device"
+	ReasonFenceWithheld      ReasonKind = "fence-withheld"
 	ReasonFenceUntested      ReasonKind = "fence-untested"
 	ReasonNotCopied          ReasonKind = "not-copied"
 	ReasonRestartLimit       ReasonKind = "restart-limit"

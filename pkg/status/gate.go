@@ -103,6 +103,20 @@ func IfSilent(snapshot api.Snapshot, machine core.NodeName) *Verdict {
 	return newVerdict(verdict, now)
 }
 
+// WhyNoPowerOff returns why the gate would withhold the power-off for the VMs of a machine that fell silent now, or "". It leaves
+// out the rules that the rest of a prediction shows.
+func WhyNoPowerOff(snapshot api.Snapshot, machine core.NodeName) string {
+	s := &snapshot.State
+	if !fencesForVMs(s, machine) {
+		return ""
+	}
+	verdict := core.GateIfSilent(s, snapshot.Facts.View, snapshot.Facts.Now, core.Intervention{Kind: core.PowerOffForVMs, Machine: machine})
+	if slices.Contains([]core.GateRule{core.RuleNoDevice, core.RuleRebooting, core.RuleQuorum}, verdict.Rule) {
+		return ""
+	}
+	return verdict.Reason
+}
+
 // WithVerdict adds to the finding about a silent machine why keepone leaves the machine alone, until when, and how to skip
 // the wait. v may be nil.
 func (f Finding) WithVerdict(snapshot api.Snapshot, v *Verdict) Finding {

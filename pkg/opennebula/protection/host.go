@@ -1,6 +1,7 @@
 package protection
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -44,13 +45,13 @@ func (in *Input) assessHost(h Host, obstacle opennebula.FenceObstacle) (*hostLos
 	if isListed {
 		in.assessDevices(loss, machine)
 	}
-	if isMonitored && !loss.Lost {
-		in.assessPulledPlug(loss, h, obstacle)
-	}
 	if isMonitored && len(loss.always) == 0 {
 		if err := in.assessFrontEnd(loss, machine); err != nil {
 			return nil, err
 		}
+	}
+	if isMonitored && !loss.Lost {
+		in.assessFences(loss, h, obstacle)
 	}
 	loss.Reasons = append(loss.Reasons, slices.Concat(loss.always, loss.ofDevice, loss.ifUnplugged)...)
 	return loss, nil
@@ -141,20 +142,47 @@ func (in *Input) assessDevices(loss *hostLoss, machine core.NodeName) {
 	}
 }
 
-// assessPulledPlug records whether the host could be fenced without its BMC.
-func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.FenceObstacle) {
-	hasPDU := slices.Contains(loss.Fencing, opennebula.FenceByPDU)
-	isOutOfUse := h.State == oned.HostDisabled || h.State == oned.HostOffline
-	if hasPDU && isOutOfUse { // such a host is never powered off, and a PDU that responds rules out the storage fence
-		text := fmt.Sprintf("%s is %s in OpenNebula, so keepone would not power off its outlets after a pulled plug", loss.Name, h.State)
-		loss.ifUnplugged = because(opennebula.ReasonHostDisabled, text, "")
+// assessFences records what the gate would withhold after the loss of the host. obstacle is that of its storage fence.
+func (in *Input) assessFences(loss *hostLoss, h Host, obstacle opennebula.FenceObstacle) {
+	if len(loss.always) > 0 { // the gate would repeat that reason, or that of Ceph
+		in.assessPulledPlug(loss, obstacle)
 		return
 	}
+	powerOff := in.askGate(core.PowerOffForVMs, h)
+	switch {
+	case powerOff.Allows(), len(loss.ofDevice) > 0:
+	case slices.Contains(loss.Fencing, opennebula.FenceByPDU): // outlets that respond also rule out the storage fence
+		loss.always = becauseWithheld(loss.Name, powerOff)
+		loss.Fencing = slices.DeleteFunc(loss.Fencing, func(m opennebula.FenceMethod) bool { return m == opennebula.FenceByPDU })
+		return
+	default:
+		loss.ofDevice = becauseWithheld(loss.Name, powerOff)
+	}
+	in.assessPulledPlug(loss, cmp.Or(obstacle, opennebula.ObstacleOfVerdict(in.askGate(core.StorageFenceForVMs, h))))
+}
+
+// askGate returns the verdict on an intervention if the host fell silent now.
+func (in *Input) askGate(kind core.InterventionKind, h Host) core.Verdict {
+	isOutOfUse := h.State == oned.HostDisabled || h.State == oned.HostOffline
+	i := core.Intervention{Kind: kind, Machine: h.Machine.Name, Service: in.Service, IsDisabled: isOutOfUse && !h.Lost}
+	return core.GateIfSilent(&in.Snapshot.State, in.Snapshot.Facts.View, in.Snapshot.Facts.Now, i)
+}
+
+func becauseWithheld(host string, verdict core.Verdict) []opennebula.Reason {
+	kind := opennebula.ReasonFenceWithheld
+	if verdict.Rule == core.RuleDisabled {
+		kind = opennebula.ReasonHostDisabled
+	}
+	return because(kind, fmt.Sprintf("keepone would not power off %s, because %s", host, verdict.Reason), "")
+}
+
+// assessPulledPlug records whether the host could be fenced without its BMC.
+func (in *Input) assessPulledPlug(loss *hostLoss, obstacle opennebula.FenceObstacle) {
 	if !obstacle.Exists() {
 		loss.Fencing = append(loss.Fencing, opennebula.FenceByStorage)
 		return
 	}
-	if hasPDU {
+	if slices.Contains(loss.Fencing, opennebula.FenceByPDU) {
 		return
 	}
 	kind, subject := opennebula.ReasonStorageFenceBroken, loss.Name

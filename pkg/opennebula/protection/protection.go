@@ -22,6 +22,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -71,6 +72,7 @@ type Input struct {
 
 	// Assess sets these.
 	crashed      []int // the VMs that can't start after a crash
+	missed       []int // the VMs that a storage fence might not cover, sorted
 	missingLinks MissingLinks
 }
 
@@ -93,6 +95,7 @@ func Assess(in Input) (opennebula.ProtectionReport, error) {
 		in.crashed = append(in.crashed, wait.VMs...)
 	}
 	in.missingLinks = MissingLinksOf(&in.Snapshot.State, in.Service)
+	in.missed = storagefence.Missed(&in.Snapshot.State, in.Forecast.vmsToFence())
 	hosts := map[int]*hostLoss{}
 	for _, h := range in.Forecast.Hosts {
 		loss, err := in.assessHost(h, obstacles[h.Machine.Name])
@@ -130,6 +133,23 @@ func Assess(in Input) (opennebula.ProtectionReport, error) {
 	return out, nil
 }
 
+// vmsToFence returns the active VMs as a storage fence of their hosts would get them.
+func (f Forecast) vmsToFence() []storagefence.VM {
+	machines := map[int]core.NodeName{}
+	for _, h := range f.Hosts {
+		machines[h.ID] = h.Machine.Name
+	}
+	var vms []storagefence.VM
+	for _, vm := range f.VMs {
+		if vm.State == oned.StateActive && vm.Details != nil {
+			vms = append(vms, storagefence.VM{
+				ID: vm.ID, Images: vm.Details.Needs.WritableImages(), CanMove: vm.IfCutOff.Target != "", MayRunOn: []core.NodeName{machines[vm.HostID]},
+			})
+		}
+	}
+	return vms
+}
+
 // assessVM returns the protection of a VM. host is nil if OpenNebula lists no such host.
 func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	state := vmstate.OfListed(vm.VM)
@@ -161,6 +181,9 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	}
 
 	unplugged := vm.IfCutOff
+	if _, isMissed := slices.BinarySearch(in.missed, vm.ID); isMissed {
+		unplugged = Outcome{Kind: opennebula.ReasonSharedDisk, Text: "it shares a disk with a VM on another host, whose lock a storage fence can't tell from its own"}
+	}
 	if slices.Contains(host.Fencing, opennebula.FenceByPDU) {
 		unplugged = vm.IfPoweredOff
 	}
@@ -290,6 +313,8 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 		advice = "use a system datastore on a shared file system, or " + accept
 	case opennebula.ReasonOutsideCeph:
 		advice = "add a switched PDU as a fence device of its host, or move its disks to Ceph"
+	case opennebula.ReasonSharedDisk:
+		advice = "add a switched PDU as a fence device of its host"
 	case opennebula.ReasonCapacity:
 		advice = "free capacity on the other hosts, or add a host. KEEPONE_PRIORITY decides which VMs get the room"
 	case opennebula.ReasonRequirements:

@@ -3,6 +3,7 @@ package protection
 import (
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -106,6 +107,29 @@ func withGuard(in *Input) {
 
 func disabled(in *Input) { in.Forecast.Hosts[0].State = oned.HostDisabled }
 
+func drained(in *Input) {
+	disabled(in)
+	node := in.Snapshot.State.Nodes["a"]
+	node.Standby = true
+	in.Snapshot.State.Nodes["a"] = node
+}
+
+func atPowerOffLimit(in *Input) {
+	in.Snapshot.State.Spec.PowerOffsPerHour = 1
+	in.Snapshot.State.PowerOffs = []core.PowerOff{{Node: "b", BootID: "earlier", At: in.Snapshot.Facts.Now}}
+}
+
+func sharesDiskWithVMOn(host int) func(*Input) {
+	return func(in *Input) {
+		in.addVM("peer").HostID = host
+		for i, name := range []core.NodeName{"a", "b"} {
+			in.Forecast.VMs[i].Details.Needs.SharedImages = []string{"one/shared"}
+			addresses := []netip.Addr{netip.AddrFrom4([4]byte{198, 51, 100, byte(i + 1)})}
+			in.setRow(opennebula.CephAddresses.Name, string(name), opennebula.HostAddresses{Boot: in.Snapshot.State.Nodes[name].BootID, Addresses: addresses})
+		}
+	}
+}
+
 func cutOff(in *Input) {
 	in.setRow(opennebula.StorageFences.Name, "a", opennebula.StorageFence{Step: opennebula.FenceCleaning})
 }
@@ -155,45 +179,51 @@ func TestProtectionOfAVM(t *testing.T) {
 		change func(*Input)
 		want   string // the protection, both targets, and the reasons
 	}{
-		"healthy":                      {func(*Input) {}, "protected b/b"},
-		"disks on NFS":                 {outsideCeph, "bmc-only b/ outside-ceph"},
-		"disks on NFS, PDU":            {both(outsideCeph, withPDU), "protected b/b"},
-		"disks on NFS, broken PDU":     {both(outsideCeph, brokenPDU), "bmc-only b/ outside-ceph"},
-		"disks on NFS, Redfish":        {both(outsideCeph, withRedfish), "bmc-only b/ outside-ceph"},
-		"disks on NFS, broken BMC":     {both(outsideCeph, brokenBMC), "unprotected / no-fence-device outside-ceph"},
-		"broken BMC":                   {brokenBMC, "storage-only /b no-fence-device"},
-		"no BMC":                       {func(in *Input) { in.Snapshot.State.Spec.Nodes[0].BMC = nil }, "storage-only /b no-fence-device"},
-		"untested BMC":                 {func(in *Input) { clear(in.Snapshot.Facts.View.Nodes["b"].Report.BMCs) }, "unknown / fence-untested"},
-		"no storage fence":             {storageFenceOff, "bmc-only b/ no-storage-fence"},
-		"no storage fence, PDU":        {both(storageFenceOff, withPDU), "protected b/b"},
-		"no fence at all":              {both(storageFenceOff, brokenBMC), "unprotected / no-fence-device no-storage-fence"},
-		"no permission in Ceph":        {noPermission, "bmc-only b/ storage-fence-broken"},
-		"front-end needs the BMC":      {frontEndNeedsBMC, "bmc-only b/ front-end"},
-		"front-end needs the BMC, PDU": {both(frontEndNeedsBMC, withPDU), "protected b/b"},
-		"front-end has no candidate":   {func(in *Input) { in.Snapshot.Facts.View.Nodes["b"].Report.Ready = nil }, "unprotected / front-end"},
-		"front-end has its network":    {withUplink(core.Uplink{For: time.Minute}), "protected b/b"},
-		"front-end has no network":     {withUplink(core.Uplink{For: time.Minute, Problem: "no carrier"}), "unknown / front-end"},
-		"target has the network":       {targetHasLink("bond1"), "protected b/b"},
-		"target lacks the network":     {targetHasLink("bond0"), "unprotected / " + string(opennebula.ReasonNetwork)},
-		"witness is down":              {func(in *Input) { delete(in.Snapshot.Facts.View.Nodes, "w") }, "unprotected / quorum"},
-		"maintenance mode":             {func(in *Input) { in.Snapshot.State.Maintenance.On = true }, "unprotected / maintenance"},
-		"no setup":                     {func(in *Input) { in.Snapshot.State.Tables = nil }, "unprotected / restart-disabled"},
-		"unlisted host":                {unlisted, "unprotected / unknown-host"},
-		"host without a guard":         {standalone, "unprotected / no-guard"},
-		"host with a guard":            {both(standalone, withGuard), "protected b/b"},
-		"host for containers":          {func(in *Input) { in.Forecast.Hosts[0].Driver = "lxc" }, "unprotected / not-kvm"},
-		"disabled host":                {disabled, "protected b/b"},
-		"disabled host, PDU":           {both(disabled, withPDU), "bmc-only b/ host-disabled"},
-		"silent host":                  {func(in *Input) { in.Forecast.Hosts[0].Machine.State = hoststate.Silent }, "unprotected / host-lost"},
-		"host is cut off":              {both(cutOff, waitsFor(opennebula.ReasonPCI)), "unprotected / host-lost"},
-		"host is missing":              {func(in *Input) { in.Forecast.VMs[0].HostID = 9 }, "unknown /"},
-		"no forecast":                  {func(in *Input) { in.Forecast.VMs[0].IfPoweredOff = Outcome{} }, "unknown /"},
-		"two reasons":                  {both(waitsFor(opennebula.ReasonTPM), standalone), "unprotected / tpm no-guard"},
-		"excluded":                     {func(in *Input) { in.Forecast.VMs[0].NoRestart = true }, "excluded /"},
-		"failed to boot":               {func(in *Input) { in.Forecast.VMs[0].LCM = bootFailure }, "unprotected / down"},
-		"down after a crash":           {downAfterCrash, "unprotected / down"},
-		"files are not copied":         {func(in *Input) { in.CopyFailures = map[int]string{in.Forecast.VMs[0].ID: "no space"} }, "unknown / not-copied"},
-		"powered off":                  {func(in *Input) { in.Forecast.VMs[0].State = oned.StatePoweroff }, "not-running /"},
+		"healthy":                       {func(*Input) {}, "protected b/b"},
+		"disks on NFS":                  {outsideCeph, "bmc-only b/ outside-ceph"},
+		"disks on NFS, PDU":             {both(outsideCeph, withPDU), "protected b/b"},
+		"disks on NFS, broken PDU":      {both(outsideCeph, brokenPDU), "bmc-only b/ outside-ceph"},
+		"disks on NFS, Redfish":         {both(outsideCeph, withRedfish), "bmc-only b/ outside-ceph"},
+		"disks on NFS, broken BMC":      {both(outsideCeph, brokenBMC), "unprotected / no-fence-device outside-ceph"},
+		"broken BMC":                    {brokenBMC, "storage-only /b no-fence-device"},
+		"no BMC":                        {func(in *Input) { in.Snapshot.State.Spec.Nodes[0].BMC = nil }, "storage-only /b no-fence-device"},
+		"untested BMC":                  {func(in *Input) { clear(in.Snapshot.Facts.View.Nodes["b"].Report.BMCs) }, "unknown / fence-untested"},
+		"no storage fence":              {storageFenceOff, "bmc-only b/ no-storage-fence"},
+		"no storage fence, PDU":         {both(storageFenceOff, withPDU), "protected b/b"},
+		"no fence at all":               {both(storageFenceOff, brokenBMC), "unprotected / no-fence-device no-storage-fence"},
+		"no permission in Ceph":         {noPermission, "bmc-only b/ storage-fence-broken"},
+		"front-end needs the BMC":       {frontEndNeedsBMC, "bmc-only b/ front-end"},
+		"front-end needs the BMC, PDU":  {both(frontEndNeedsBMC, withPDU), "protected b/b"},
+		"front-end has no candidate":    {func(in *Input) { in.Snapshot.Facts.View.Nodes["b"].Report.Ready = nil }, "unprotected / front-end"},
+		"front-end has its network":     {withUplink(core.Uplink{For: time.Minute}), "protected b/b"},
+		"front-end has no network":      {withUplink(core.Uplink{For: time.Minute, Problem: "no carrier"}), "unknown / front-end"},
+		"target has the network":        {targetHasLink("bond1"), "protected b/b"},
+		"target lacks the network":      {targetHasLink("bond0"), "unprotected / " + string(opennebula.ReasonNetwork)},
+		"witness is down":               {func(in *Input) { delete(in.Snapshot.Facts.View.Nodes, "w") }, "unprotected / quorum"},
+		"maintenance mode":              {func(in *Input) { in.Snapshot.State.Maintenance.On = true }, "unprotected / maintenance"},
+		"no setup":                      {func(in *Input) { in.Snapshot.State.Tables = nil }, "unprotected / restart-disabled"},
+		"unlisted host":                 {unlisted, "unprotected / unknown-host"},
+		"host without a guard":          {standalone, "unprotected / no-guard"},
+		"host with a guard":             {both(standalone, withGuard), "protected b/b"},
+		"host for containers":           {func(in *Input) { in.Forecast.Hosts[0].Driver = "lxc" }, "unprotected / not-kvm"},
+		"disabled host":                 {disabled, "storage-only /b host-disabled"},
+		"disabled host, PDU":            {both(disabled, withPDU), "unprotected / host-disabled"},
+		"drained host, PDU":             {both(drained, withPDU), "protected b/b"},
+		"power-off limit":               {atPowerOffLimit, "storage-only /b fence-withheld"},
+		"power-off limit, PDU":          {both(atPowerOffLimit, withPDU), "unprotected / fence-withheld"},
+		"disk shared on its host":       {sharesDiskWithVMOn(0), "protected b/b"},
+		"disk shared with another host": {sharesDiskWithVMOn(1), "bmc-only b/ shared-disk"},
+		"shared disk, PDU":              {both(sharesDiskWithVMOn(1), withPDU), "protected b/b"},
+		"silent host":                   {func(in *Input) { in.Forecast.Hosts[0].Machine.State = hoststate.Silent }, "unprotected / host-lost"},
+		"host is cut off":               {both(cutOff, waitsFor(opennebula.ReasonPCI)), "unprotected / host-lost"},
+		"host is missing":               {func(in *Input) { in.Forecast.VMs[0].HostID = 9 }, "unknown /"},
+		"no forecast":                   {func(in *Input) { in.Forecast.VMs[0].IfPoweredOff = Outcome{} }, "unknown /"},
+		"two reasons":                   {both(waitsFor(opennebula.ReasonTPM), standalone), "unprotected / tpm no-guard"},
+		"excluded":                      {func(in *Input) { in.Forecast.VMs[0].NoRestart = true }, "excluded /"},
+		"failed to boot":                {func(in *Input) { in.Forecast.VMs[0].LCM = bootFailure }, "unprotected / down"},
+		"down after a crash":            {downAfterCrash, "unprotected / down"},
+		"files are not copied":          {func(in *Input) { in.CopyFailures = map[int]string{in.Forecast.VMs[0].ID: "no space"} }, "unknown / not-copied"},
+		"powered off":                   {func(in *Input) { in.Forecast.VMs[0].State = oned.StatePoweroff }, "not-running /"},
 	} {
 		in := healthyInput()
 		c.change(in)

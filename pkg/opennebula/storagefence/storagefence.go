@@ -4,6 +4,7 @@
 //	storagefence.go  what the package works with, and the commit of a step
 //	fence.go         on the front-end's holder: checks for signs of life, and adds the blocklist entries
 //	coverage.go      decides which VMs the entries keep from writing
+//	forecast.go      applies that rule in advance
 //	reassigned.go    spares a machine that has got the address of a fenced host
 //	release.go       destroys the old copies on a host that is back, and removes the entries
 //	unrecorded.go    finds the entries for which State has no fence

@@ -96,7 +96,7 @@ func NewWhatIf(snapshot api.Snapshot, features []status.Feature, q whatif.Loss) 
 	out := WhatIf{
 		Schema: status.Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, ByOutlets: a.ByOutlets, Leader: string(a.Leader), Election: status.Seconds(a.Election),
 		NoAction: a.Halted, State: string(a.NodeState), Services: []WhatIfService{}, Steps: []WhatIfStep{},
-		Ceph: append([]string{}, q.Ceph.Lost...), IfSilent: status.IfSilent(snapshot, q.Node),
+		Ceph: append([]string{}, q.Ceph.Lost...), IfSilent: status.IfSilent(snapshot, q.Node), NotPoweredOff: status.WhyNoPowerOff(snapshot, q.Node),
 	}
 	for _, o := range a.Services {
 		out.Services = append(out.Services, whatIfService(snapshot.State, o))
