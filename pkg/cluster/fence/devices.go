@@ -116,6 +116,7 @@ type deviceLevel struct {
 	failed   time.Time                             // when it last did not respond
 	ordered  time.Time                             // when it took the first order of the present power-off
 
+	lockout lockout
 	session func(context.Context) (_ context.Context, end func()) // for one check; nil: the devices keep none open
 }
 
@@ -168,13 +169,19 @@ func (c *chain) usable(now time.Time) []*deviceLevel {
 
 // each calls all devices of a level at the same time.
 func (s *deviceLevel) each(ctx context.Context, call func(context.Context, Device) error) error {
-	errs := make([]error, len(s.devices))
-	var calls clock.Group
-	for i, d := range s.devices {
-		calls.Go(ctx, func(ctx context.Context) { errs[i] = call(ctx, d) })
-	}
-	calls.Wait()
-	err := oneLine(errs)
+	err := s.lockout.try(ctx, func() error {
+		errs := make([]error, len(s.devices))
+		var calls clock.Group
+		for i, d := range s.devices {
+			calls.Go(ctx, func(ctx context.Context) { errs[i] = call(ctx, d) })
+		}
+		calls.Wait()
+		if refused := slices.IndexFunc(errs, isLoginRefused); refused >= 0 {
+			return errs[refused]
+		}
+		return oneLine(errs)
+	})
+	err = oneLine([]error{err})
 	s.failed = time.Time{}
 	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		s.failed = clock.Now(ctx)
@@ -336,7 +343,7 @@ func (c *chain) Identity(ctx context.Context) (string, error) {
 
 // identify reads the identity of a level, and decides whether the level may be used.
 func (c *chain) identify(ctx context.Context, s *deviceLevel) (string, error) {
-	guid, err := s.identity(ctx)
+	guid, err := tryFor(ctx, &s.lockout, s.identity)
 	if errors.Is(err, ipmi.ErrGUID) {
 		guid, err = "", nil
 	}

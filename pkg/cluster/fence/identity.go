@@ -226,7 +226,7 @@ type uncheckedBMC struct {
 }
 
 func (u uncheckedBMC) checkIdentity(ctx context.Context) (BMC, error) {
-	if err := u.reader.Ready(ctx, u.host, u.reader.facts); err != nil {
+	if err := u.reader.check(ctx, u.host, u.reader.facts); err != nil {
 		return nil, err
 	}
 	entry, err := u.reader.entry(u.host)

@@ -44,7 +44,8 @@ type Reader struct {
 
 	mu      sync.Mutex
 	handles map[core.NodeName]bmcEntry
-	updated chan struct{} // 1: Watch has to compare its machines with those of handles
+	members []core.NodeName // in the order in which they take turns, see checkTurn
+	updated chan struct{}   // 1: Watch has to compare its machines with those of handles
 
 	closing sync.WaitGroup
 }
@@ -73,7 +74,11 @@ func (r *Reader) Update(nodes []core.NodeSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := map[core.NodeName]bmcEntry{}
+	r.members = nil
 	for _, node := range nodes {
+		if len(node.Links) > 0 {
+			r.members = append(r.members, node.Name)
+		}
 		if node.BMC == nil {
 			continue
 		}
@@ -82,7 +87,7 @@ func (r *Reader) Update(nodes []core.NodeSpec) {
 			continue
 		}
 		handle, err := r.open(node.Name, *node.BMC)
-		next[node.Name] = bmcEntry{spec: *node.BMC, host: len(node.Links) == 0, handle: handle, err: err}
+		next[node.Name] = bmcEntry{spec: *node.BMC, host: len(node.Links) == 0, handle: withLockout(handle), err: err}
 	}
 	for name, old := range r.handles {
 		if old.err == nil && next[name].handle != old.handle {
@@ -185,8 +190,13 @@ func (r *Reader) PowerOn(ctx context.Context, node core.NodeName) error {
 }
 
 // Ready returns an error if the node's BMC could not be used for a fence. It tests everything except the power-off
-// itself. The error says what is wrong and what to do.
+// itself. The error says what is wrong and what to do. It logs in even if the BMC has just refused that.
 func (r *Reader) Ready(ctx context.Context, node core.NodeName, nodes Nodes) error {
+	return r.check(withPurpose(ctx, forRequestedCheck), node, nodes)
+}
+
+// check is Ready with the purpose of its context.
+func (r *Reader) check(ctx context.Context, node core.NodeName, nodes Nodes) error {
 	entry, err := r.entry(node)
 	if err != nil {
 		return err

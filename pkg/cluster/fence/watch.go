@@ -34,21 +34,34 @@ func (r *Reader) Watch(ctx context.Context, self core.NodeName, every time.Durat
 			}
 			loop, stop := clock.WithCancel(ctx)
 			running[name] = stop
-			loops.Go(loop, func(ctx context.Context) { r.watchMachine(ctx, name, every, nodes, report) })
+			loops.Go(loop, func(ctx context.Context) { r.watchMachine(ctx, self, name, every, nodes, report) })
 		}
 		_, _ = clock.Wait(ctx, clock.Ever, r.updated)
 	}
 }
 
 // watchMachine is the loop of one BMC. It drops the result for settings that have changed during the check.
-func (r *Reader) watchMachine(ctx context.Context, name core.NodeName, every time.Duration, nodes Nodes, report func(core.NodeName, error)) {
+func (r *Reader) watchMachine(ctx context.Context, self, name core.NodeName, every time.Duration, nodes Nodes, report func(core.NodeName, error)) {
 	for clock.Pause(ctx, every/2+rand.N(every)) == nil {
 		checked := r.settingsOf(name)
-		err := r.Ready(ctx, name, nodes)
+		err := r.check(withPurpose(ctx, r.routineCheck(self, name, clock.Now(ctx))), name, nodes)
 		if ctx.Err() == nil && reflect.DeepEqual(checked, r.settingsOf(name)) {
 			report(name, err)
 		}
 	}
+}
+
+// routineCheck returns the purpose of a node's check of a machine. The nodes take turns by the wall clock, which needs no leader.
+func (r *Reader) routineCheck(self, machine core.NodeName, now time.Time) purpose {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	checkers := slices.DeleteFunc(slices.Clone(r.members), func(name core.NodeName) bool { return name == machine })
+	own := slices.Index(checkers, self)
+	turn := uint64(now.Unix()) / uint64(checkTurn/time.Second)
+	if own >= 0 && turn%uint64(len(checkers)) != uint64(own) {
+		return forCheckOutOfTurn
+	}
+	return forCheckInTurn
 }
 
 func (r *Reader) settingsOf(name core.NodeName) core.BMCSpec {

@@ -116,6 +116,9 @@ func (a *Agent) serviceOf(ctx context.Context, options core.AgentOptions) (servi
 	return s, nil
 }
 
+// ErrLogin is returned if a Redfish service refuses the user or the password.
+var ErrLogin = errors.New("login refused: check the device's user and password")
+
 var errNoResource = errors.New("the service has no such resource")
 
 // get returns one resource.
@@ -128,7 +131,7 @@ func (a *Agent) get(ctx context.Context, s service, path string) (resource, erro
 	case err != nil:
 		return resource{}, cmp.Or(ctx.Err(), err)
 	case r.Status == 401 || r.Status == 403:
-		return resource{}, errors.New("login refused: check the device's user and password")
+		return resource{}, ErrLogin
 	case r.Status == 400 || r.Status == 404:
 		return resource{}, fmt.Errorf("%w: %.80q", errNoResource, path)
 	case r.Status/100 != 2:
