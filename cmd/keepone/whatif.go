@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,7 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 		}
 		var cost api.Cost
 		if err := c.Query(cmd.Context(), api.MethodCosts, api.Costs{Node: core.NodeName(lose)}, &cost); err == nil { // otherwise the cost is unknown
-			found.NotPoweredOff = cost.Reason
+			found.NotPoweredOff = cmp.Or(cost.Reason, found.NotPoweredOff)
 		}
 		forecasts := forecastVMs(cmd.Context(), c, opennebula.ForecastRequest{Node: core.NodeName(lose), Service: core.ServiceName(service)})
 		noRestart := hostWithoutRestart(state, found, forecasts)

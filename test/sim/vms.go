@@ -266,7 +266,7 @@ func (d *daemon) newFrontEndJobs(server *requests.Server) opennebuladaemon.Jobs 
 	return opennebuladaemon.NewJobs(a, opennebuladaemon.Parts{
 		Locks:       vmLocks{c, d},
 		Fences:      d.storageFences(),
-		Ceph:        hostfence.Ceph{Ask: d.askCeph, LockedImages: fenceCeph{c, d.n}.lockedImages},
+		Ceph:        hostfence.Ceph{Ask: d.askCephAboutFence, LockedImages: fenceCeph{c, d.n}.lockedImages},
 		Hypervisor:  d.n.hypervisor,
 		ListForeign: func(context.Context) ([]string, error) { return nil, nil },
 	})

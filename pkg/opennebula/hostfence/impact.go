@@ -73,7 +73,7 @@ func failedImpact(err error) core.Impact {
 
 // cephNeeds returns what Ceph lacks, or would lack, without the machine's monitors and OSDs.
 func (s *Server) cephNeeds(ctx context.Context, state *core.State, machine core.NodeName) (string, error) {
-	costs := storage.Costs{At: addressesOf(state, machine), Names: []string{string(machine)}, IncludeDown: true}
+	costs := storage.Costs{At: addressesOf(state, machine), Names: []string{string(machine)}, IncludeDown: true, Only: opennebula.DataInCeph(state)}
 	if spec := state.Spec.Machine(machine); spec != nil && spec.HostName != "" {
 		costs.Names = append(costs.Names, spec.HostName)
 	}

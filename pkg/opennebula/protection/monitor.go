@@ -160,13 +160,13 @@ func (m *Monitor) searchStartedVMs(ctx context.Context, service core.ServiceName
 	ctx, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
 	defer cancel()
 	vms, _ := m.ListVMs(ctx, service) // the next regular reading reports a failure
-	states := map[int]string{}
+	known := map[int]opennebula.VMProtection{}
 	for _, vm := range last.report.VMs {
-		states[vm.ID] = vm.State
+		known[vm.ID] = vm
 	}
 	return slices.ContainsFunc(vms, func(vm oned.VM) bool {
 		state := vmstate.OfListed(vm)
-		return state.Phase == vmstate.Running && states[vm.ID] != state.Name
+		return state.Phase == vmstate.Running && (known[vm.ID].State != state.Name || known[vm.ID].Host != core.Truncate(vm.Host, maxName))
 	})
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -71,6 +72,7 @@ type Input struct {
 
 	// Assess sets these.
 	crashed      []int // the VMs that can't start after a crash
+	missed       []int // the VMs that a storage fence might not cover, sorted
 	missingLinks MissingLinks
 }
 
@@ -93,6 +95,7 @@ func Assess(in Input) (opennebula.ProtectionReport, error) {
 		in.crashed = append(in.crashed, wait.VMs...)
 	}
 	in.missingLinks = MissingLinksOf(&in.Snapshot.State, in.Service)
+	in.missed = in.Forecast.Missed(&in.Snapshot.State)
 	hosts := map[int]*hostLoss{}
 	for _, h := range in.Forecast.Hosts {
 		loss, err := in.assessHost(h, obstacles[h.Machine.Name])
@@ -130,6 +133,29 @@ func Assess(in Input) (opennebula.ProtectionReport, error) {
 	return out, nil
 }
 
+// SharedDiskText is why a VM of Forecast.Missed would wait after a pulled plug.
+const SharedDiskText = "it shares a disk with a VM on another host, whose lock a storage fence can't tell from its own"
+
+// Missed returns the VMs that a storage fence of their host might not cover, sorted.
+func (f Forecast) Missed(state *core.State) []int { return storagefence.Missed(state, f.vmsToFence()) }
+
+// vmsToFence returns the active VMs as a storage fence of their hosts would get them.
+func (f Forecast) vmsToFence() []storagefence.VM {
+	machines := map[int]core.NodeName{}
+	for _, h := range f.Hosts {
+		machines[h.ID] = h.Machine.Name
+	}
+	var vms []storagefence.VM
+	for _, vm := range f.VMs {
+		if vm.State == oned.StateActive && vm.Details != nil {
+			vms = append(vms, storagefence.VM{
+				ID: vm.ID, Images: vm.Details.Needs.WritableImages(), CanMove: vm.IfCutOff.Target != "", MayRunOn: []core.NodeName{machines[vm.HostID]},
+			})
+		}
+	}
+	return vms
+}
+
 // assessVM returns the protection of a VM. host is nil if OpenNebula lists no such host.
 func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	state := vmstate.OfListed(vm.VM)
@@ -161,7 +187,10 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	}
 
 	unplugged := vm.IfCutOff
-	if slices.Contains(host.Fencing, opennebula.FenceByPDU) {
+	if _, isMissed := slices.BinarySearch(in.missed, vm.ID); isMissed {
+		unplugged = Outcome{Kind: opennebula.ReasonSharedDisk, Text: SharedDiskText}
+	}
+	if slices.Contains(host.Fencing, opennebula.FenceByPDU) && unplugged.Kind != opennebula.ReasonJustRestarted {
 		unplugged = vm.IfPoweredOff
 	}
 	obstacles, doubts := in.Inspected.VMs[vm.ID].reasons(vm)
@@ -290,18 +319,22 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 		advice = "use a system datastore on a shared file system, or " + accept
 	case opennebula.ReasonOutsideCeph:
 		advice = "add a switched PDU as a fence device of its host, or move its disks to Ceph"
+	case opennebula.ReasonSharedDisk:
+		advice = "add a switched PDU as a fence device of its host"
 	case opennebula.ReasonCapacity:
 		advice = "free capacity on the other hosts, or add a host. KEEPONE_PRIORITY decides which VMs get the room"
 	case opennebula.ReasonRequirements:
-		advice = "change its SCHED_REQUIREMENTS, or make a second host meet them"
+		advice = "change its SCHED_REQUIREMENTS or its VDC, or make a second host meet them"
 	case opennebula.ReasonNetwork:
 		advice = "configure that interface on another host"
 	case opennebula.ReasonVMGroup:
-		advice = "relax the rules of its VM group, or add a host"
+		advice = "relax the rules of its VM group, set KEEPONE_SOFT = yes in it, or add a host"
 	case opennebula.ReasonNoOtherHost:
 		advice = "enable or add another host in its cluster"
 	case opennebula.ReasonUnmonitored:
 		advice = in.adviceOnHosts()
+	case opennebula.ReasonSuspect:
+		advice = "if the cause is another one, `keepone vm start` lifts the suspicion. Otherwise it expires after an hour"
 	case opennebula.ReasonRestartLimit:
 		advice = "find out why it keeps failing: `keepone history` lists its restarts"
 	case opennebula.ReasonOperator:

@@ -3,6 +3,8 @@ package restart
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -31,6 +33,9 @@ func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebul
 		return forecast, err
 	}
 	poweredOff, cutOff := s.SimulateLoss(lost)
+	if cutOff, err = r.withoutSharedDisks(ctx, &state, s, cutOff); err != nil {
+		return forecast, err
+	}
 	forecast.Starts, forecast.Waits = startsAndWaits(s, poweredOff)
 
 	obstacle := opennebula.FenceObstacles(&state, r.Service)[node]
@@ -43,6 +48,26 @@ func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebul
 	}
 	forecast.StorageFence = &fence
 	return forecast, nil
+}
+
+// withoutSharedDisks returns the plan for a storage fence without the starts that it might not cover. Only a VM with a shared disk
+// makes it read the other VMs.
+func (r *Restarter) withoutSharedDisks(ctx context.Context, state *core.State, s *decide.Inventory, cutOff decide.Plan) (decide.Plan, error) {
+	sharesDisk := func(vm int) bool { return len(s.Details[vm].Needs.SharedImages) > 0 }
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(cutOff)), sharesDisk) {
+		return cutOff, nil
+	}
+	if err := r.reader.readDetails(ctx, s, func(oned.VM) bool { return true }); err != nil {
+		return nil, err
+	}
+	all, err := forecastAll(ctx, s)
+	cutOff = maps.Clone(cutOff)
+	for _, vm := range all.Missed(state) {
+		if _, isOnHost := cutOff[vm]; isOnHost {
+			cutOff[vm] = decide.WaitFor(opennebula.ForProof, protection.SharedDiskText)
+		}
+	}
+	return cutOff, err
 }
 
 // ForecastAll returns what would become of each VM if its host alone were lost now. It changes nothing. It requests the

@@ -1,8 +1,10 @@
 package decide
 
 import (
+	"maps"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
@@ -21,15 +23,27 @@ func (s *Inventory) SimulateLoss(lost *Host) (poweredOff, cutOff Plan) {
 		}
 	}
 	poweredOff = s.decideWithout(lost, lost.Machine.AssumeOff(), vms)
-	if !slices.ContainsFunc(ids, func(vm int) bool { return s.UncutWrites(vm, lost) != "" }) {
+	// A pulled plug looks like a hang, which a VM can cause.
+	unexplained := *s
+	unexplained.Suspects = opennebula.Suspects{}
+	maps.Copy(unexplained.Suspects, s.Suspects)
+	for _, vm := range ids {
+		unexplained.SuspectAfterLoss(vm, lost, s.At, false)
+	}
+	hasNewSuspects := len(unexplained.Suspects) > len(s.Suspects)
+	if !hasNewSuspects && !slices.ContainsFunc(ids, func(vm int) bool { return s.UncutWrites(vm, lost) != "" }) {
 		return poweredOff, poweredOff
 	}
-	cutOff = s.decideWithout(lost, lost.Machine.AssumeCutOff(ids), vms)
+	cutOff = unexplained.decideWithout(lost, lost.Machine.AssumeCutOff(ids), vms)
 	for vm, d := range cutOff {
+		_, isSuspect := unexplained.Suspects[vm]
 		switch {
 		case d.Outcome != Waiting:
 		case poweredOff[vm].Outcome == Waiting && !poweredOff[vm].Moves, poweredOff[vm].Outcome == LeftOff: // a PDU would not help
 			cutOff[vm] = poweredOff[vm]
+		case isSuspect:
+			cutOff[vm] = WaitFor(opennebula.ForOperator, "keepone has restarted it less than %s ago. Until then a hang or a pulled plug "+
+				"makes it a suspect", terminal.Duration(opennebula.Probation.Seconds())).because(opennebula.ReasonJustRestarted)
 		case d.Kind == opennebula.ReasonOutsideCeph:
 			d.Reason = s.UncutWrites(vm, lost) + ", so only a switched PDU protects it from a pulled plug"
 			cutOff[vm] = d
