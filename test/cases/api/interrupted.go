@@ -54,7 +54,7 @@ func interruptedOperations(ctx context.Context, s *cloud.Estate) (err error) {
 		return err
 	}
 	return harness.InTurn(
-		func() error { return in.awaitDrivers(ctx) },
+		func() error { return in.awaitLateReports(ctx, 15*time.Second) },
 		func() error { return in.round(ctx, s.ContinueOperations) },
 		func() error { return s.AwaitBack(ctx, in.holder) },
 		func() error {
@@ -64,14 +64,14 @@ func interruptedOperations(ctx context.Context, s *cloud.Estate) (err error) {
 	)
 }
 
-// awaitDrivers lets the first deployments finish. OpenNebula 6 shows a VM as running as soon as its host reports it, and takes the
-// late result of its driver for that of the VM's next start. Its API does not show that.
-func (in *interruption) awaitDrivers(ctx context.Context) error {
+// awaitLateReports lets the reports about a VM's last operation arrive. OpenNebula 6 takes a late one for the result of the VM's next
+// start: that of the driver after a deployment, and that of the monitoring agent after a power-off. Its API does not show them.
+func (in *interruption) awaitLateReports(ctx context.Context, delay time.Duration) error {
 	isOld, err := isBeforeVersion7(ctx, in.Estate)
 	if !isOld || err != nil {
 		return err
 	}
-	return harness.Pass(ctx, 15*time.Second)
+	return harness.Pass(ctx, delay)
 }
 
 func (in *interruption) round(ctx context.Context, release func() error) error {
@@ -92,11 +92,14 @@ func (in *interruption) round(ctx context.Context, release func() error) error {
 // prepare powers off the VM that is to start, and starts the one that is to stop.
 func (in *interruption) prepare(ctx context.Context) error {
 	_ = in.Act(ctx, in.vms["stops"], "resume") // it may be running
+	awaitOff := func() error {
+		return in.AwaitState(ctx, in.vms["starts"], "off", func(g cloud.VM) bool { return g.State == cloud.VMPoweroff })
+	}
 	return harness.InTurn(
 		func() error { return in.Act(ctx, in.vms["starts"], "poweroff-hard") },
-		func() error {
-			return in.AwaitState(ctx, in.vms["starts"], "off", func(g cloud.VM) bool { return g.State == cloud.VMPoweroff })
-		},
+		awaitOff,
+		func() error { return in.awaitLateReports(ctx, 30*time.Second) },
+		awaitOff,
 		func() error { return in.AwaitVMs(ctx, []int{in.vms["stops"]}, nil) },
 	)
 }
