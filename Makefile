@@ -131,7 +131,7 @@ lab-programs: demo-programs
 MAIN_CASES := lab/pacemaker power-cut i6/stopped-holder i5/lease-end-contained fence/bmc operator/day ceph/rotate-key-type \
 	pcmk/conformance pcmk/power-cut-promotable pcmk/manager-changed-promotable pcmk/operator-one pcmk/fence-level-2 pcmk/host-names pcmk/habits-one-xml
 
-test: ## Go tests, drivers and a lab case for each guarantee, of which it skips what this machine can't run; FOR=ci runs what CI does, or its PARTS='check sim', ALL=1 runs everything, CASE=name one case, FRONTEND=file the cases api/* with a real OpenNebula, RELEASE=trixie or forky runs cases with the Debian 12 package in a clean root of that release
+test: ## Go tests, drivers and lab cases for the guarantees, of which it skips what this machine can't run; FOR=ci runs what CI does, or its PARTS='check sim', ALL=1 runs everything, CASE=name one case, FRONTEND=file the cases api/* with a real OpenNebula, RELEASE=trixie or forky runs cases with the Debian 12 package in a clean root of that release
 ifeq ($(RELEASE),)
 	@test/run.sh $(if $(filter ci,$(FOR)),--ci $(PARTS),'$(CASE)')
 else

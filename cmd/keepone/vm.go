@@ -15,7 +15,7 @@ import (
 )
 
 func vmCommand(c *console.Console) *cobra.Command {
-	return commandGroup("vm", "Show which VMs are protected, start them, and migrate them back", "keepone vm list",
+	return commandGroup("vm", "Show, start and return virtual machines", "keepone vm list",
 		vmListCommand(c), vmShowCommand(c), vmStartCommand(c), vmReturnCommand(c))
 }
 
@@ -23,8 +23,8 @@ func vmShowCommand(c *console.Console) *cobra.Command {
 	var service string
 	cmd := reportCommand(c, &cobra.Command{
 		Use:     "show VM",
-		Short:   "Show what would happen to a VM, what it waits for, and its last restarts",
-		Long:    "VM is an ID or a name. Nothing is changed.",
+		Short:   "Show what would happen to a VM, and what it waits for",
+		Long:    "It also lists the last restarts of the VM. VM is an ID or a name. Nothing is changed.",
 		Example: "keepone vm show db\nkeepone vm show 42 -o json",
 		Args:    cobra.ExactArgs(1),
 	}, func(cmd *cobra.Command, args []string) (result, error) {
@@ -47,7 +47,7 @@ func vmStartCommand(c *console.Console) *cobra.Command {
 	var service, host string
 	cmd := reportCommand(c, &cobra.Command{
 		Use:   "start VM...",
-		Short: "Start VMs that keepone holds back, or that were off on a dead host",
+		Short: "Start VMs that wait, or that were off on a dead host",
 		Long: "Skips the start order, the limit of restarts, the pause after a failed start, and the suspicion that the VM has caused a failure. " +
 			"It also starts a VM that was off or excluded when its host died. VM is an ID or a name.\n\n" +
 			"All checks against a second copy apply, so a VM leaves its host only if that is proven off, is cut off from Ceph, or " +

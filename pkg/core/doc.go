@@ -8,7 +8,7 @@
 // [View], and returns the commands to commit next. On every member, [Apply] checks a committed [Command]
 // and returns the next State. Safety rests on Apply, which refuses a command that has become unsafe
 // since it was decided. [Check] verifies the guarantees I1 to I4 a second time, for tests.
-// docs/dev/safety.md lists the guarantees I1 to I10 that the comments cite, and docs/dev/terms.md defines the terms.
+// docs/dev/safety.md lists the guarantees I1 to I11 that the comments cite, and docs/dev/terms.md defines the terms.
 //
 //	state.go, spec.go, view.go, voters.go          what is committed, configured and observed
 //	apply.go, command.go, authority.go             applying a command, and who may propose it

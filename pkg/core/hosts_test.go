@@ -316,6 +316,35 @@ func TestOperatorFencesHost(t *testing.T) {
 	}
 }
 
+// TestOperatorConfirmsHost: the confirmation is a proof only for a host whose guard has fallen silent (I3).
+func TestOperatorConfirmsHost(t *testing.T) {
+	confirm := AddRequest{RequestKind: RequestFenceConfirm, Node: "kvm7", By: "op"}
+	for name, c := range map[string]struct {
+		hasGuard bool
+		live     Liveness
+		want     error
+	}{
+		"it is silent":        {true, LiveDown, nil},
+		"it sends heartbeats": {true, LiveOnline, ErrRefused},
+		"it is suspect":       {true, LiveSuspect, ErrRefused},
+		"it has no guard":     {false, LiveDown, ErrRefused},
+	} {
+		s := hostState(t)
+		if c.hasGuard {
+			s.Tables = map[TableName]map[string]Row{TableHostGuards: {"kvm7": {}}}
+		}
+		v := online(s, "a")
+		v.Hosts = map[NodeName]HostView{"kvm7": {Live: c.live}}
+		if err := CheckWithView(s, confirm, func() View { return v }); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	s := hostState(t, confirm)
+	if len(s.Fences) != 1 || s.Fences[0].Node != "kvm7" || s.Fences[0].State != FenceConfirmed {
+		t.Errorf("the fences are %+v", s.Fences)
+	}
+}
+
 // TestMaintenanceStopsHostFence: a fence that only a front-end requested is withdrawn if maintenance
 // mode begins before the power-off.
 func TestMaintenanceStopsHostFence(t *testing.T) {

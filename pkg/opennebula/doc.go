@@ -14,10 +14,11 @@
 //	storagefence  cuts a silent host off from Ceph
 //	logins        tests the SSH logins of a host that is back
 //	vmstate       the model of a VM
-//	restart       starts the VMs of a lost host on other hosts; protection predicts that
+//	restart       starts the VMs of a lost host on other hosts, as restart/decide says; protection predicts that
 //	vmpower       runs the restart, and shuts VMs down
 //	vmfiles       copies of UEFI variables and kernels
-//	drain         migrates the VMs of a node
+//	vmports       disconnects the VMs of an isolated host
+//	drain         migrates the VMs of a node, and back
 //	reconcile     finds what a failure has left, and does no I/O; repair mends it
 //
 // No virtual machine may run twice. Nothing here starts or moves one unless its host is proven off or

@@ -190,7 +190,7 @@ func requestAdvice(waits []Wait) []string {
 	if len(ids) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("`keepone vm show %s` shows the last restarts. If you accept the risk, run `keepone vm start %s`", ids[0], strings.Join(ids, " "))}
+	return []string{fmt.Sprintf("`keepone vm show %s` shows the last restarts. When you have checked the cause, run `keepone vm start %s`", ids[0], strings.Join(ids, " "))}
 }
 
 func itOrThem(count int) string { return phrase.Plural(count, "it", "them") }

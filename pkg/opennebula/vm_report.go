@@ -46,7 +46,11 @@ func FindVM(reports []ProtectionReport, idOrName string) (VMProtection, error) {
 			return VMProtection{}, fmt.Errorf("read the VMs of %s: %s", report.Summary.Service, report.Summary.Unknown)
 		}
 		for _, vm := range report.VMs {
-			if (notANumber == nil && vm.ID == id) || (notANumber != nil && vm.Name == idOrName) {
+			matches := vm.Name == idOrName
+			if notANumber == nil {
+				matches = vm.ID == id
+			}
+			if matches {
 				found = append(found, vm)
 			}
 		}

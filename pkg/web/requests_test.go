@@ -33,6 +33,7 @@ var webMethods = map[string]Role{
 	api.MethodSnapshot: RoleView, api.MethodCeph: RoleView, MethodUser: RoleView, MethodCephHealth: RoleView, MethodLogIn: RoleView, MethodLogOut: RoleView,
 	volume.MethodListSnapshots: RoleView, volume.MethodListBackups: RoleView, opennebula.MethodProtection: RoleView,
 	api.MethodRequest: RoleOperate, api.MethodMute: RoleOperate, api.MethodPowerOn: RoleOperate, volume.MethodDrillRestore: RoleOperate,
+	opennebula.MethodStartVMs: RoleOperate, opennebula.MethodReturnVMs: RoleOperate,
 
 	api.MethodConfig: never, api.MethodConfigCheck: never, api.MethodConfigApply: never, api.MethodToken: never, api.MethodLeave: never, api.MethodShutdown: never,
 	volume.MethodCreate: never, volume.MethodExport: never, volume.MethodBackup: never, volume.MethodGrow: never, api.MethodDoctor: never, api.MethodFenceCheck: never,

@@ -13,7 +13,8 @@ import (
 
 type selected struct{ name, shows string }
 
-// short has the cases that `make test` runs: one for each guarantee, for Pacemaker and for the browser.
+// short has the cases that `make test` runs: one for each guarantee, for Pacemaker and for the browser. I11 needs two losses, so it is
+// left to the scenarios and to api/losses.
 var short = []selected{
 	{"leader-and-holder-lost", "I1: one new grant after the leader and the holder are lost at once"},
 	{"operator/recover", "I2: the epoch rises after the majority is lost"},

@@ -14,7 +14,7 @@ import (
 // mutant is the code without one of its checks.
 type mutant struct {
 	id        string
-	guarantee string // the first one that breaks without the check: I1 to I10
+	guarantee string // the first one that breaks without the check: I1 to I11
 	why       string // what goes wrong without the check
 	hunks     []hunk
 	killers   []killer
@@ -45,7 +45,7 @@ func (k killer) pattern() string {
 	return strings.Join(all, "|")
 }
 
-var guarantees = []string{"I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10"}
+var guarantees = []string{"I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10", "I11"}
 
 // parseAll returns the mutants of all lists. An ID must be unique in all of them.
 func parseAll(lists fs.FS) ([]mutant, error) {
@@ -85,7 +85,7 @@ func parse(text string) ([]mutant, error) {
 		bad := func(why string) error { return fmt.Errorf("line %d %q: %s", i+1, line, why) }
 		if fields[0] == "==" {
 			if len(fields) < 4 || !slices.Contains(guarantees, fields[2]) {
-				return nil, bad("want == ID GUARANTEE what goes wrong, with one of I1 to I10: other checks are sampled")
+				return nil, bad("want == ID GUARANTEE what goes wrong, with one of I1 to I11: other checks are sampled")
 			}
 			if slices.ContainsFunc(all, func(m mutant) bool { return m.id == fields[1] }) {
 				return nil, bad("that id is taken")

@@ -63,7 +63,7 @@ func (c *cloud) hangHost(g *simVM, p *vmCopy) {
 	p.n.pause()
 	// keepone can't know of the first two: the first host may have hung by itself, and the second one shows that it has not.
 	if len(g.hung) > 2 {
-		c.w.checks.breaks("I10: keepone has carried %s from host to host, and it has hung %v", g.Name(), g.hung)
+		c.w.checks.breaks("I11: keepone has carried %s from host to host, and it has hung %v", g.Name(), g.hung)
 	}
 }
 
@@ -119,7 +119,7 @@ func (c *cloud) reactToStart(g *simVM, p *vmCopy) {
 	h := c.hosts[p.n.id]
 	isByKeepone := g.requests == 0 && !g.lostWithHost && slices.Contains(opennebula.CrashedOf(c.w.raft.newest(), service(0)).DownVMs(), g.ID)
 	if g.killedBy == h && h.lacksMemory && isByKeepone {
-		c.w.checks.breaks("I10: keepone starts %s on %s, whose kernel has just killed it for lack of memory", g.Name(), h.n.name)
+		c.w.checks.breaks("I11: keepone starts %s on %s, whose kernel has just killed it for lack of memory", g.Name(), h.n.name)
 	}
 	g.killedBy = nil
 	g.restartedAt = c.w.now
@@ -166,7 +166,7 @@ func (c *cloud) watchHeldVM(state *core.State, g *simVM) excuse {
 		return excuseSuspect
 	case g.killedBy != nil && g.killedBy.lacksMemory && !c.couldLeave(g):
 		return excuseNoMemory
-	case w.shape.Seed == 0: // the scripts of scenarios have their own operator
+	case w.shape.Seed == 0 && !w.journal.closed: // the scripts of scenarios have their own operator
 		return excuseUnless(report.Suspicion == "", excuseSuspect)
 	}
 	isAdvised := report.NeedsRequest && report.WaitsFor != opennebula.ForOrder && g.byHand != afterFailedStart

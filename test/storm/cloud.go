@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -57,7 +58,7 @@ func (s *storm) cloudUnhealthy(ctx context.Context) error {
 			continue
 		}
 		if !g.Runs() {
-			s.startIfAtLimit(ctx, g)
+			s.startIfHeldBack(ctx, g)
 			return fmt.Errorf("virtual machine %d has the state %d and the LCM state %d", g.ID, g.State, g.LCM)
 		}
 		if err := s.writesAgain(g.ID); err != nil {
@@ -74,14 +75,17 @@ func (s *storm) cloudUnhealthy(ctx context.Context) error {
 	return nil
 }
 
-// startIfAtLimit follows the advice of the status for a VM that keepone has restarted too often. A storm gets there within minutes.
-func (s *storm) startIfAtLimit(ctx context.Context, g cloud.VM) {
-	if g.State != cloud.VMPoweroff {
+// startIfHeldBack follows the advice for a VM that keepone has restarted too often, or takes for a suspect. A storm gets there within
+// minutes.
+func (s *storm) startIfHeldBack(ctx context.Context, g cloud.VM) {
+	id := strconv.Itoa(g.ID)
+	out, err := s.AnyUp().Exec(ctx, s.Program(), "vm", "show", id, "-o", "json")
+	var report opennebula.VMReport
+	if err != nil || json.Unmarshal([]byte(out), &report) != nil || !report.NeedsRequest {
 		return
 	}
-	out, _ := s.AnyUp().Exec(ctx, s.Program(), "status", "--all") // with a problem the exit code is 1
-	if strings.Contains(strings.Join(strings.Fields(out), " "), "VM "+g.Name+": it has reached the limit") && s.estate.Act(ctx, g.ID, "resume") == nil {
-		s.tell.Say("        an operator starts virtual machine %d, which has reached its limit of restarts", g.ID)
+	if _, err := s.Keepone(ctx, s.AnyUp(), "vm", "start", id); err == nil {
+		s.tell.Say("        an operator starts virtual machine %d: %s", g.ID, report.Reason)
 	}
 }
 

@@ -31,10 +31,11 @@ func (r *cloudReader) readStartOrder(ctx context.Context, state *core.State, now
 		}
 		if awaited.Ran != 0 {
 			if d, err := r.Cloud.Details(ctx, vm); err == nil { // after an error, the timeout still applies
-				var isAwaited bool
-				if awaited, isAwaited = awaited.WithCurrent(d); !isAwaited {
+				current, isAwaited := awaited.WithCurrent(d)
+				if !isAwaited {
 					continue
 				}
+				awaited = current
 			}
 		}
 		order[vm] = awaited

@@ -116,8 +116,9 @@ func (r *Restarter) findWork(ctx context.Context) (*work, error) {
 
 // isIdle reports whether a pass needs nothing from OpenNebula.
 func (r *Restarter) isIdle(w *work) bool {
-	hasVMs := w.crashes.HasWork() || len(w.requests) > 0 || opennebula.StoppedOf(&w.state, r.Service).IsDue()
-	return r.hosts.swept && len(w.losses) == 0 && !hasVMs && !r.fencer.anyNeedsStorageFence(&w.state, w.machines)
+	hasFailures := len(w.losses) > 0 || w.crashes.HasWork()
+	hasVMs := hasFailures || len(w.requests) > 0 || opennebula.StoppedOf(&w.state, r.Service).IsDue()
+	return r.hosts.swept && !hasVMs && !r.fencer.anyNeedsStorageFence(&w.state, w.machines)
 }
 
 // singleVMs returns the VMs that have crashed, or are requested.

@@ -24,10 +24,11 @@ const getent = `#!/bin/sh
 awk -v name="$2" '$2 == name { print $1, "STREAM", name; found = 1 } END { exit found ? 0 : 2 }' "${0%/*}/../etc/hosts"`
 
 const (
-	goodOned  = "DB = [ BACKEND = \"mysql\", SERVER = \"localhost\" ]\nHOSTNAME = \"10.0.0.10\"\nONEGATE_ENDPOINT = \"http://10.0.0.10:5030\"\n"
-	stockOned = "DB = [ BACKEND = \"mysql\", SERVER = \"localhost\" ]\n# HOSTNAME = \"name\"\n"
-	hostCopy  = defaultRemoteDir + "/" + networkConfInRemotes // all hosts share it
-	keeping   = ":keep_empty_bridge: true\n"
+	goodOned   = "DB = [ BACKEND = \"mysql\", SERVER = \"localhost\" ]\nHOSTNAME = \"10.0.0.10\"\nONEGATE_ENDPOINT = \"http://10.0.0.10:5030\"\n" + restricted
+	stockOned  = "DB = [ BACKEND = \"mysql\", SERVER = \"localhost\" ]\n# HOSTNAME = \"name\"\n" + restricted
+	restricted = "GROUP_RESTRICTED_ATTR = \"KEEPONE_PRIORITY\"\n"
+	hostCopy   = defaultRemoteDir + "/" + networkConfInRemotes // all hosts share it
+	keeping    = ":keep_empty_bridge: true\n"
 )
 
 // cloud is a front-end whose settings are correct at first. Its files are in a directory, and real commands work on them.
@@ -294,6 +295,10 @@ func TestSettingsThatAreCorrected(t *testing.T) {
 			both(file(oned.OnedConf, long), func(c *cloud) { c.running = oned.Endpoints{} }),
 			"BAD hostname, BAD onegate endpoint", "note hostname, note onegate endpoint",
 			oned.OnedConf, long + "HOSTNAME = \"10.0.0.10\"\nONEGATE_ENDPOINT = \"http://10.0.0.10:5030\"\n",
+		},
+		"a group can rank itself": {
+			file(oned.OnedConf, strings.TrimSuffix(goodOned, restricted)), "note group priority", "",
+			oned.OnedConf, goodOned,
 		},
 		"no monitor address": {
 			file(oned.MonitorConf, "NETWORK = [\n PORT = 1\n]\n"), "BAD monitor address", "",

@@ -122,7 +122,8 @@ func since(last time.Time, holds bool, now time.Time) time.Time {
 func (w *Watcher) isDue(ctx context.Context) bool {
 	after := w.GuestsAfter()
 	margin := min(after/6, 2*cephTimeout)
-	return after > 0 && !w.holdsAll && clock.Since(ctx, w.isolatedSince) >= after-margin && !w.ReachesNode(ctx)
+	mayBeFencedSoon := after > 0 && clock.Since(ctx, w.isolatedSince) >= after-margin
+	return mayBeFencedSoon && !w.holdsAll && !w.ReachesNode(ctx)
 }
 
 // probeCeph probes Ceph with the logins of the VMs. A host without such VMs counts as accepted.

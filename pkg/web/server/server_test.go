@@ -23,6 +23,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
@@ -92,6 +93,11 @@ func (d *fakeDaemon) Call(_ context.Context, secret, method string, request any,
 		}
 	case api.MethodPowerOn:
 		reply = api.Answer{State: core.RequestDone, Text: string(request.(api.PowerOn).Machine) + " is powered on"}
+	case opennebula.MethodStartVMs:
+		reply = startedExcept13(request.(opennebula.StartVMsRequest))
+	case opennebula.MethodReturnVMs:
+		home := request.(opennebula.ReturnRequest).Host
+		reply = opennebula.NewVMResults("one", []opennebula.VMResult{{ID: 7, Result: opennebula.VMMigrated, Host: home}})
 	case api.MethodRequest:
 		d.asked = append(d.asked, request.(api.Request))
 		found, err := d.answer(func(text string) {

@@ -20,6 +20,7 @@ func Cases() []lab.Case {
 		cloud.Setup{Edits: shortWait, Takes: 2 * time.Minute}.Case("api/silent-host", silentHost),
 		cloud.Setup{}.Case("api/rollback", rollback),
 		withRealFrontendOnly(cloud.Setup{}.Case("api/replaced-host", replacedHost), "the stand-in has no SSH"),
+		withRealFrontendOnly(cloud.Setup{}.Case("api/groups", groups), "the stand-in has no groups"),
 		harness.Setup{Takes: 2 * time.Minute}.Case("api/planned", harness.Planning(plannedWork)),
 		harness.Setup{System: &harness.System{Fast: true}}.Case("api/front-end", wholeFrontEnd),
 	}

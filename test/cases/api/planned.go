@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/test/harness/cloud"
 )
 
-// plannedWork drains a node, reboots all nodes in a roll, and then runs the battery down.
+// plannedWork drains a node and returns its VMs, reboots all nodes in a roll, and then runs the battery down.
 func plannedWork(p *harness.Plant) error {
 	ctx := p.Ctx
 	s, err := cloud.AddEstate(ctx, p.Cluster, false, "kvm")
@@ -39,6 +39,8 @@ func plannedWork(p *harness.Plant) error {
 		p.Prints(holder, "drain "+n.Name+" --guests --yes", true),
 		func() error { return s.AwaitRestart(ctx, ids, n) },
 		p.Prints(holder, "undrain "+n.Name, true), allRun,
+		p.Prints(holder, "vm return "+n.Name, true, "is back on "+n.Name),
+		func() error { return awaitOn(ctx, s, n, ids...) },
 		p.Prints(holder, "roll --reboot --yes --no-wait", true),
 		p.Shows(4*harness.PlanBound, "roll status", "The roll is complete"), p.Boots(1, 1, 1), allRun, wereNotRestarted,
 		func() error { s.ExpectLoss(ids); return nil },

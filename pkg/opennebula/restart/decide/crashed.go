@@ -96,7 +96,8 @@ func (s *Inventory) isMigratingTo(vm int, machine core.NodeName) bool {
 // yet. That kill has freed at most the VM's own size, so the host has room if as much again is unused.
 func (c vmCase) wouldExhaustHostAgain() bool {
 	hasBooted := c.own.Machine.Down > c.Crash.Noticed
-	if !c.Crash.LacksMemory || !c.isWhereItCrashed() || hasBooted || c.record.HasBegun() {
+	wasKilledThere := c.Crash.LacksMemory && c.isWhereItCrashed()
+	if !wasKilledThere || hasBooted || c.record.HasBegun() {
 		return false
 	}
 	unused, _ := c.own.UnusedMemory()

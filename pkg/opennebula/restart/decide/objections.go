@@ -79,7 +79,7 @@ func (p placer) objectionTo(c candidate, h *Host) objection {
 		}
 		return objection{"its VM group allows no other host", rankRules}
 	}
-	if c.avoidsVoters && h.Machine.IsNode { // I10
+	if c.avoidsVoters && h.Machine.IsNode { // I11
 		return objection{"it may harm its host, and gets no other node while one is missing, unless `keepone vm start --host` names one", rankVoter}
 	}
 	_, lackInNUMA := offer.NUMA.Reserve(needs.Topology)

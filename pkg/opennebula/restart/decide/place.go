@@ -50,7 +50,7 @@ func (results RequirementResults) meets(offer *oned.Offer, requirement string) (
 }
 
 // Place assigns a host to each VM of the plan that needs one. A VM that can't start yet reserves its capacity against VMs
-// with a lower priority. place also withdraws the commands that would exceed atOnce starts on one host. If atOnce is 0, the
+// with a lower priority. Place also withdraws the commands that would exceed atOnce starts on one host. If atOnce is 0, the
 // limit follows from each host's size.
 func (s *Inventory) Place(p Plan, known Records, atOnce int) {
 	placing := newPlacer(s, p, known)

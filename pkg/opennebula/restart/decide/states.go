@@ -47,7 +47,7 @@ var restraints = []struct {
 	apply  func(vmCase, Decision) Decision
 }{
 	{HostLost | Crashed, vmCase.withinLimit},
-	{HostLost | Crashed, vmCase.unlessSuspect}, // I10
+	{HostLost | Crashed, vmCase.unlessSuspect}, // I11
 	{anyCause, vmCase.withChoice},
 	{ShutDown, vmCase.afterShutdown},
 	{ShutDown, vmCase.unlessDoubtful}, // I3

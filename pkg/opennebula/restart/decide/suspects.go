@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// This file keeps a VM that harms its host from being carried from host to host (I10). keepone can't tell which of several VMs
+// This file keeps a VM that harms its host from being carried from host to host (I11). keepone can't tell which of several VMs
 // is the cause, so each one that it has started there shortly before is a suspect, and the operator decides.
 
 // SuspectAfterLoss makes a VM a suspect if keepone had started it on its host shortly before that host's last heartbeat.
@@ -36,7 +36,8 @@ func (s *Inventory) suspectAfterCrash(crash opennebula.Crash) {
 		_, isSuspect := s.Suspects[vm]
 		isNeighbor := vm != crash.VM && restart.To == h.Name && slices.Contains(h.VMs, vm)
 		wasThereFirst := s.Wall(restart.At).Before(crash.At)
-		if isNeighbor && wasThereFirst && s.IsOnProbation(vm) && !isSuspect {
+		mayBeCause := isNeighbor && wasThereFirst && s.IsOnProbation(vm)
+		if mayBeCause && !isSuspect {
 			s.Suspects[vm] = opennebula.Suspicion{Host: h.Name, Victim: crash.Name, Until: s.At.Add(opennebula.SuspicionTime)}
 		}
 	}
