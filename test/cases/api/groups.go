@@ -48,7 +48,7 @@ func groups(ctx context.Context, s *cloud.Estate) error {
 
 		// The tenant delays only its own VM, and the soft rule keeps no VM down.
 		func() error { return s.AwaitRestart(ctx, []int{greedy, web}, n) },
-		func() error { return s.AwaitPrinted(ctx, "vm show follower", "greedy gets 1 h", "keepone vm start") },
+		func() error { return s.AwaitPrinted(ctx, "vm show follower", "greedy gets 60 min", "keepone vm start") },
 		func() error { return s.AwaitPrinted(ctx, fmt.Sprint("vm show ", web), "it breaks a soft rule") },
 		says("vm start follower spare --host "+up.Name, "runs on "+up.Name),
 		func() error { return errors.Join(awaitOn(ctx, s, up, follower, spare), s.StartedOnce(ids, n)) },
