@@ -81,10 +81,10 @@ func Draw(seed uint64) Plan {
 		}
 		p.Episodes = append(p.Episodes, drawPrediction(rng, shape)) // for VMs that may be near their limit of restarts
 		drawUsers(seed, p.Episodes)
-		p.Episodes = append(p.Episodes, drawReaction(rng, shape))
+		// These come first, while each machine still has VMs, and none has been powered off.
+		p.Episodes = slices.Insert(p.Episodes, 0, drawReaction(rng, shape))
 	}
 	if shape.Guests > 0 && shape.PowerOn && shape.Manager == core.ManagerKeepone {
-		// It comes first, while each machine still has VMs, and none has been powered off.
 		p.Episodes = slices.Insert(p.Episodes, 0, drawFailedBoot(rng, shape))
 	}
 	return p

@@ -240,7 +240,7 @@ func giveToTenant(g *simVM) {
 // drawReaction draws an episode in which keepone's own restart can cause the next failure.
 func drawReaction(rng *rand.Rand, shape Shape) Episode {
 	name, _ := drawMachine(rng, shape)
-	a := drawOn(rng, shape, name, "vm-hangs-hosts", "host-lacks-memory", "host-lacks-memory")
+	a := drawOn(rng, shape, name, "vm-hangs-hosts", "host-lacks-memory")
 	a.At = 5*time.Second + a.At/10
 	a.For = time.Minute
 	if a.Command == "vm-hangs-hosts" {
