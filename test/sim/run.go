@@ -143,7 +143,8 @@ func (w *World) repaired() string {
 // underWay reports whether some service is down that could run. checks.progress limits how long
 // that may take, and so do the checks of VMs and of plans.
 func (w *World) underWay() bool {
-	return slices.Max(w.checks.down) > 0 || w.cloud.isRestarting() || w.plant.darkSince > 0 || w.openPredictions > 0 || w.hasVMsOnBrokenMachine()
+	hasVMs := w.cloud.isRestarting() || w.hasVMsOnBrokenMachine() || w.cloud.hasHarmfulVM()
+	return slices.Max(w.checks.down) > 0 || hasVMs || w.plant.darkSince > 0 || w.openPredictions > 0
 }
 
 // calmed reports whether the time of every fault is over. Nodes without power stay off.

@@ -161,6 +161,7 @@ func (c *cloud) mendVM(state *core.State, g *simVM) {
 		}
 		g.setDisks(slices.DeleteFunc(slices.Clone(g.Needs.Images), func(disk string) bool { return c.writerOf(disk, g) != nil }))
 		c.put(g, h.n)
+		g.restartedAt = c.w.now // keepone can't tell who has started a VM that it wanted to run
 		g.Resched = false
 	}
 }

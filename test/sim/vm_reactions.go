@@ -54,6 +54,11 @@ func vmHangsHosts(c *cloud, g *simVM, _ Act) func() {
 	}
 }
 
+// hasHarmfulVM reports whether a VM hangs its hosts. An episode lasts as long as that, because each host takes a minute.
+func (c *cloud) hasHarmfulVM() bool {
+	return c != nil && slices.ContainsFunc(c.vms, func(g *simVM) bool { return g.hangsHosts })
+}
+
 func (c *cloud) hangHost(g *simVM, p *vmCopy) {
 	if !g.hangsHosts || g.copyOn(p.n) != p || !p.n.alive() {
 		return

@@ -33,7 +33,7 @@ func (l *loss) hasOtherExplanation(state *core.State, s *decide.Inventory, losse
 		return off.Node == name && heard.Sub(off.At) < lostTogether
 	})
 	switch {
-	case poweredOff < 0 && l.Proof == core.ProofBMCOff: // it has lost its power
+	case poweredOff < 0 && (l.Proof == core.ProofBMCOff || wasReadAsOff(state, name, heard)): // it has lost its power
 		return true
 	case poweredOff >= 0 && state.PowerOffs[poweredOff].At.Sub(heard) < aliveUntilPowerOff: // as in a drill
 		return true
@@ -45,6 +45,13 @@ func (l *loss) hasOtherExplanation(state *core.State, s *decide.Inventory, losse
 		slices.ContainsFunc(s.Hosts, func(h *decide.Host) bool {
 			return h != l.host && h.Machine.State == hoststate.Silent && isClose(h.Machine.Heard)
 		})
+}
+
+// wasReadAsOff reports whether a machine's BMC has reported off just after a heartbeat. The loss has another proof if the machine
+// has booted before the holder could look at it.
+func wasReadAsOff(state *core.State, name core.NodeName, heard core.Time) bool {
+	isReading := func(p core.Proof) bool { return p.Kind == core.ProofBMCOff && p.At.Sub(heard).Abs() < lostTogether }
+	return slices.ContainsFunc(state.Fences, func(f core.Fence) bool { return f.Node == name && slices.ContainsFunc(f.Proofs, isReading) })
 }
 
 // lacksVoter reports whether a member of the cluster is away.

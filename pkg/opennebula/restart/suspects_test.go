@@ -77,6 +77,15 @@ func TestLossesThatNoVMHasCaused(t *testing.T) {
 			w.hang(n3)
 		},
 		"a power cut": func(w *world) { w.change(time.Second, func() { w.cutPower(n3) }) },
+		"a power cut that is over before the next pass": func(w *world) {
+			w.change(time.Minute, func() {
+				w.cutPower(n3)
+				w.boot(n3)
+				machine := w.state.Machines["n3"]
+				machine.Booted, machine.Proof = w.Now().Add(time.Millisecond), core.Proof{}
+				w.state.Machines["n3"] = machine
+			})
+		},
 		"a drill": func(w *world) {
 			w.change(time.Second, func() {
 				w.cutPower(n3)
