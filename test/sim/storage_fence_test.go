@@ -78,7 +78,9 @@ func TestStorageFenceIsRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := play(t, fenceCluster+c.script+"\nrun 40s")
 			p.never(0, eventBlocklist, "", "nothing may be blocked")
-			p.never(0, eventVM, "", "the VMs have to wait")
+			for _, harm := range []string{"starts", "is destroyed", "I/O errors"} { // an isolated host disconnects them
+				p.never(0, eventVM, harm, "the VMs have to wait")
+			}
 			p.wantEvent("guests", c.cause)
 		})
 	}
@@ -114,9 +116,11 @@ func TestStorageFenceOfAHostThatReturnsInTheMiddle(t *testing.T) {
 
 // The host continues just after the entries have landed, so the start of vm4 fails before a pass has seen the fence.
 func TestStorageFenceRepeatsAStartThatItHasBroken(t *testing.T) {
-	p := play(t, fenceCluster+"at 9s vm-restarts n3\nat 10s unreachable n3 for 15520ms\nat 25s ask-maintenance 5s\nrun 60s")
-	p.wantEvent(eventVM, "the deployment of vm4 is killed on n3")
-	p.wantReleased()
+	for silence, failure := range map[string]string{"15510ms": "the deployment of vm4 is killed on n3", "15600ms": "vm4 can't open its disks on n3"} {
+		p := play(t, fenceCluster+"at 9s vm-restarts n3\nat 10s unreachable n3 for "+silence+"\nat 25s ask-maintenance 5s\nrun 60s")
+		p.wantEvent(eventVM, failure)
+		p.wantReleased()
+	}
 }
 
 func TestStorageFenceSurvivesALossInTheMiddle(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
@@ -36,9 +37,11 @@ func (vmPorts) Ports(_ context.Context, c libvirt.Copy) ([]string, error) {
 }
 
 func (v vmPorts) IsRefusedByCeph(ctx context.Context, _ libvirt.CephLogin) (bool, error) {
-	if !v.c.w.net.reachesCeph(v.h.n) {
-		_ = clock.Pause(ctx, libvirt.Limit) // it fails either way
-		return false, libvirt.ErrCephSilent
+	const reconnectEvery = 3 * time.Second // Ceph's mon_client_hunt_interval
+	for !v.c.w.net.reachesCeph(v.h.n) {
+		if clock.Pause(ctx, reconnectEvery) != nil {
+			return false, libvirt.ErrCephSilent
+		}
 	}
 	return v.c.w.ceph.blocksMachine(v.h.n), nil
 }

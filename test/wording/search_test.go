@@ -34,6 +34,7 @@ var readOtherText = map[string]string{
 	"pkg/node/release/cgroup.go":        "cgroup.events",
 	"pkg/node/helper/cgroup.go":         "cgroup.events",
 	"pkg/opennebula/repairs.go":         "a command line",
+	"pkg/web/page/vm_details.go":        "a command line",
 
 	"pkg/pacemaker/ocf/node/attributes.go": "the output of attrd_updater",
 	"pkg/volume/source/unpack.go":          "the output of tar and cp",
