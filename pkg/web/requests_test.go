@@ -216,7 +216,9 @@ func TestWebDrill(t *testing.T) {
 		}
 		closed, closeBrowser := context.WithTimeout(t.Context(), time.Second)
 		defer closeBrowser()
-		if err := ask(closed); err == nil || !strings.Contains(err.Error(), "continues") || len(*committed) != 1 || !strings.HasSuffix((*committed)[0].By, core.DrillSuffix) {
+		err := ask(closed)
+		synctest.Wait() // the drill continues in the background
+		if err == nil || !strings.Contains(err.Error(), "continues") || len(*committed) != 1 || !strings.HasSuffix((*committed)[0].By, core.DrillSuffix) {
 			t.Fatalf("%v, %+v", err, *committed)
 		}
 		cluster.Change(func(s *core.State) {
