@@ -248,7 +248,9 @@ func (w *world) addVM(state string, host int) *worldVM {
 	}
 	vm.set(state)
 	w.vms = append(w.vms, vm)
-	w.editWrites(func(writes *opennebula.Writes) { writes.OnlyCeph = append(writes.OnlyCeph, len(w.vms)-1) })
+	if state != "DONE" { // keepone keeps no inspection of a deleted VM
+		w.editWrites(func(writes *opennebula.Writes) { writes.OnlyCeph = append(writes.OnlyCeph, len(w.vms)-1) })
+	}
 	return vm
 }
 
