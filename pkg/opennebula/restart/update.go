@@ -1,12 +1,14 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
@@ -204,15 +206,20 @@ func (r *recorder) sortOut(s *decide.Inventory, l *loss, p decide.Plan, vms []in
 	return down, isBusy
 }
 
-// waitsOf groups the VMs that wait by their reason.
+// waitsOf groups the VMs that wait by their reason, in the order of their IDs. That of OpenNebula's lists depends on the query.
 func waitsOf(s *decide.Inventory, p decide.Plan, vms []int) []opennebula.Wait {
-	var groups []opennebula.Wait
+	var waiting []oned.VM
 	for _, vm := range s.VMs {
 		decided := p[vm.ID]
 		isNamed := decided.Outcome == decide.Waiting || decided.KeepsFailing
 		if isNamed && slices.Contains(vms, vm.ID) {
-			groups = opennebula.AddWait(groups, decided.WaitsFor, decided.Reason, vm.ID, vm.Name)
+			waiting = append(waiting, vm)
 		}
+	}
+	slices.SortFunc(waiting, func(a, b oned.VM) int { return cmp.Compare(a.ID, b.ID) })
+	var groups []opennebula.Wait
+	for _, vm := range waiting {
+		groups = opennebula.AddWait(groups, p[vm.ID].WaitsFor, p[vm.ID].Reason, vm.ID, vm.Name)
 	}
 	for i, group := range groups {
 		groups[i].NeedsRequest = !slices.ContainsFunc(group.VMs, func(vm int) bool { return !p[vm].NeedsRequest })

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/harness/cloud"
 	"github.com/keepone-ha/keepone/test/lab"
@@ -40,21 +42,42 @@ func (d disaster) createVMs() error {
 			return err
 		}
 	}
-	return d.awaitProtected()
+	return harness.InTurn(d.awaitProtected, func() error {
+		return d.AwaitOutput(d.ctx, "status", "3 of 3 VMs are protected", "The front-end and the VMs would survive the loss of any one machine.")
+	})
 }
 
 func (d disaster) awaitFrontEnd() error { return d.AwaitRunning(d.ctx, cloud.RestartLimit) }
 
-// awaitProtected waits until everything runs, and keepone says so.
+// awaitProtected waits until everything runs, and keepone says so. A VM that it has just restarted lacks the protection against a
+// pulled plug, and nothing else.
 func (d disaster) awaitProtected() error {
 	return harness.InTurn(
 		func() error { return d.AwaitRestart(d.ctx, d.All, nil) },
 		func() error { return d.AwaitHosts(d.ctx) },
-		d.retry("vm list --unprotected"),
 		func() error {
-			return d.AwaitOutput(d.ctx, "status", "3 of 3 VMs are protected", "The front-end and the VMs would survive the loss of any one machine.")
+			return harness.Await(d.ctx, cloud.RestartLimit, "the protection of the VMs", d.checkProtection)
+		},
+		func() error {
+			return d.AwaitOutput(d.ctx, "status", "The front-end and the VMs would survive the loss of any one machine")
 		},
 	)
+}
+
+func (d disaster) checkProtection() error {
+	out, err := d.Node(1).Exec(d.ctx, d.Program(), "vm", "list", "-o", "json")
+	var list opennebula.VMList
+	if err := errors.Join(err, json.Unmarshal([]byte(out), &list)); err != nil {
+		return err
+	}
+	lacksProtection := func(vm opennebula.VMProtection) bool {
+		isOnProbation := len(vm.Reasons) == 1 && vm.Reasons[0].Kind == opennebula.ReasonJustRestarted
+		return vm.Protection != opennebula.ProtectionFull && !isOnProbation
+	}
+	if len(list.VMs) != len(d.All) || slices.ContainsFunc(list.VMs, lacksProtection) {
+		return fmt.Errorf("the VMs are %+v", list.VMs)
+	}
+	return nil
 }
 
 // destroy returns a step that cuts the power of nodes and their BMCs. keepone does not start on them again.

@@ -65,8 +65,10 @@ func protectionOfVMs(ctx context.Context, s *cloud.Estate) error {
 		},
 		func() error { return s.AwaitPrinted(ctx, "host list", "node, lost") },
 		func() error { return s.AwaitBack(ctx, holder) },
-		// No command requests a reading here, so the new holder has made this one by itself.
-		func() error { return s.AwaitOutput(ctx, "status", "2 of 6 VMs are protected") },
+		// No command requests a reading here, so the new holder has made this one by itself. A hang would make suspects of the two now.
+		func() error {
+			return s.AwaitOutput(ctx, "status", "0 of 6 VMs are protected, 2 only while the host's BMC responds")
+		},
 	)
 }
 
