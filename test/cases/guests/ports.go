@@ -39,6 +39,8 @@ func isolatedHostDisconnectsItsVM(ctx context.Context, s *cloud.Estate) error {
 		},
 		func() error { return errors.Join(s.KeepsWriting(ctx, ids[0]), s.ExpectStarts(ids[0], n.Name)) },
 		func() error { return errors.Join(s.AwaitOnline(ctx, cloud.RestartLimit), maintenance("off")) },
+		// The new keeponed has checked the host while the VM's Ceph client was still reconnecting, and repeats that.
+		func() error { return s.AwaitAddressesKnown(ctx) },
 		isolate,
 		func() error { return awaitHeldPorts(ctx, n, 1) },
 		func() error { return s.AwaitRestart(ctx, ids, n) },
