@@ -246,7 +246,8 @@ func hostWithGuard(ctx context.Context, s *cloud.Estate) error {
 		func() error { return untouched(s, n, ids) },
 		func() error { s.ExpectLoss(ids); return n.PowerCut(ctx) },
 		func() error { return s.AwaitRestart(ctx, ids, n) },
-		func() error { return s.AwaitBack(ctx, n) },
+		// keepone enables the host only when its logins work again.
+		func() error { return errors.Join(n.PowerOn(ctx), n.Start(ctx, lab.Hypervisor), s.AwaitBack(ctx, n)) },
 		func() error { return s.StartedOnce(ids, n) },
 	)
 }
