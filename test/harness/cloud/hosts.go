@@ -305,7 +305,9 @@ func (s *Estate) AddGuard(ctx context.Context, host *lab.Node) error {
 	}()
 	err := s.Says(ctx, s.Node(1), []string{"host", "add", "root@" + host.Address(0)}, "Done: "+KvmHost+" runs keepone-guard")
 	_, differs := host.Exec(ctx, "cmp", filepath.Join(s.BinDir, "keepone-guard"), "/usr/local/lib/keepone/keepone-guard")
-	return errors.Join(err, <-started, differs)
+	// The stand-in's hosts have no logins to each other. keepone would take this one for a sign that the others are broken.
+	_, notRemoved := s.Node(1).Exec(ctx, "rm", "/root/.ssh/id_ed25519")
+	return errors.Join(err, <-started, differs, notRemoved)
 }
 
 // EstateOf returns the cluster's KVM hosts, whose VMs are plain processes. The first call adds them.
