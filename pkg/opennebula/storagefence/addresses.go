@@ -22,20 +22,23 @@ const (
 	maxObservers = 16
 	// secondOpinionAfter races a VM that is starting or stopping, and so has no watcher.
 	secondOpinionAfter = 5 * time.Second
+	// reconnectOpinions is the number of further opinions while no VM of a host has a watcher. After an outage of the network
+	// Ceph's clients pause for up to 15 s between their attempts, first for a monitor and then for an OSD.
+	reconnectOpinions = 12
 )
 
 // checkAddresses stores the addresses of a machine, and whether a storage fence would work for it. It returns an error if
 // the check should be repeated soon.
 func (k *Keeper) checkAddresses(ctx context.Context, machine core.NodeName, host Host) error {
 	state, _ := k.Cluster.Watch()
+	old, _ := opennebula.CephAddresses.Get(&state, string(machine))
 	found, failure := k.findAddresses(ctx, &state, machine, host)
-	if failure == nil && found.Obstacle.Exists() && found.Obstacle.Kind != opennebula.FenceNoPermission {
+	for repeated := 0; failure == nil && repeated < furtherOpinions(old.Value, found); repeated++ {
 		if err := clock.Pause(ctx, secondOpinionAfter); err != nil {
 			return err
 		}
 		found, failure = k.findAddresses(ctx, &state, machine, host)
 	}
-	old, _ := opennebula.CephAddresses.Get(&state, string(machine))
 	switch {
 	case failure != nil && old.Value.Boot == found.Boot: // the machine may have just been unplugged
 		return failure
@@ -52,6 +55,18 @@ func (k *Keeper) checkAddresses(ctx context.Context, machine core.NodeName, host
 		_, err = k.Cluster.Propose(ctx, command)
 	}
 	return errors.Join(failure, err)
+}
+
+// furtherOpinions returns how often a check has to be repeated before its obstacle is stored.
+func furtherOpinions(old, found opennebula.HostAddresses) int {
+	hadNoObstacle := old.Boot == found.Boot && len(old.Addresses) > 0 && !old.Obstacle.Exists()
+	switch {
+	case !found.Obstacle.Exists() || found.Obstacle.Kind == opennebula.FenceNoPermission:
+		return 0
+	case found.Obstacle.Kind == opennebula.FenceOtherCluster && hadNoObstacle:
+		return reconnectOpinions
+	}
+	return 1
 }
 
 func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine core.NodeName, host Host) (opennebula.HostAddresses, error) {

@@ -53,6 +53,37 @@ func TestFailedCheckKeepsTheAddresses(t *testing.T) {
 	})
 }
 
+// A later check finds no watcher. That is no obstacle if the VMs were only reconnecting to Ceph.
+func TestCheckWaitsForClientsThatReconnect(t *testing.T) {
+	for name, c := range map[string]struct {
+		without time.Duration
+		want    opennebula.FenceObstacleKind
+	}{
+		"they reconnect":      {40 * time.Second, ""},
+		"they have gone away": {time.Hour, opennebula.FenceOtherCluster},
+	} {
+		inWorld(t, name, func(w *world) {
+			w.runKeeper("n1", time.Minute)
+			watched := w.images["one/a"]
+			var began time.Time
+			w.during["Addresses"] = func() error {
+				if began.IsZero() {
+					began = time.Now()
+				}
+				w.images["one/a"] = watched
+				if time.Since(began) < c.without {
+					w.images["one/a"] = ceph.ImageClients{Owners: watched.Owners}
+				}
+				return nil
+			}
+			_ = w.keeper("n1").checkAddresses(w.t.Context(), "n1", w) // the stored result counts
+			if obstacle := opennebula.FenceObstacles(w.current(), "one")["n1"]; obstacle.Kind != c.want {
+				w.t.Errorf("obstacle %+v", obstacle)
+			}
+		})
+	}
+}
+
 func TestHealthyNodeIsCheckedHourlyWithoutCommits(t *testing.T) {
 	inWorld(t, "", func(w *world) {
 		checks, commits := 0, 0
