@@ -37,6 +37,14 @@ func tenantOf(user, group int) int {
 	return group
 }
 
+// Rank returns the priority that the VM has in the whole cloud. A tenant's own priorities count only among its VMs.
+func (d Details) Rank(tenants map[int]Tenant) int {
+	if d.Tenant == NoTenant {
+		return d.Needs.Priority
+	}
+	return tenants[d.Tenant].Priority
+}
+
 // Tenants returns the groups by their IDs.
 func (c *Client) Tenants(ctx context.Context) (map[int]Tenant, error) {
 	groups, err := c.call(ctx, "one.grouppool.info")

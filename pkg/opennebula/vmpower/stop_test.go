@@ -391,6 +391,31 @@ func TestShedSelectsByPriorityAndHost(t *testing.T) {
 	}
 }
 
+func TestShedUsesThePriorityOfATenantsGroup(t *testing.T) {
+	const ranked, unranked = 100, 101
+	for name, c := range map[string]struct {
+		tenant, priority int
+		isShed           bool
+	}{
+		"oneadmin's VM with a high priority": {oned.NoTenant, 9, false},
+		"a tenant's VM with a high priority": {unranked, 9, true},
+		"a VM of a group with a high rank":   {ranked, 0, false},
+		"such a VM that its owner gives up":  {ranked, -1, true},
+	} {
+		accesstest.InBubble(t, name, func(t *testing.T) {
+			r := newStopRig(t)
+			r.cloud.Groups = "<GROUP><ID>100</ID><TEMPLATE><KEEPONE_PRIORITY>9</KEEPONE_PRIORITY></TEMPLATE></GROUP>"
+			vm := r.add(3, running, "accepted")
+			vm.Tenant, vm.Needs.Priority = c.tenant, c.priority
+			sent, result := "", ""
+			if c.isShed {
+				sent, result = "n3 shutdown one-1", "Running:[1]"
+			}
+			r.round(0, opennebula.StopVMs{Shed: &opennebula.Shed{Below: 5, Nodes: []core.NodeName{"n3"}}}, sent, result)
+		})
+	}
+}
+
 // I3: after a rollback VM 1 runs with other disks than its record has, and VM 3 was deleted. VM 7 is left from an earlier shutdown.
 func TestShutdownAfterARollbackMarksDoubtfulVMs(t *testing.T) {
 	accesstest.InBubble(t, "", func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
@@ -58,6 +59,10 @@ func (s *Server) listVMsHere(ctx context.Context, _ string, order listOrder, _ f
 	if err == nil && order.Priorities {
 		err = inventory.ReadDetails(ctx, client, idsOf(inventory.VMs, isActive))
 	}
+	var tenants map[int]oned.Tenant
+	if err == nil && order.Priorities {
+		tenants, err = client.Tenants(ctx)
+	}
 	if err != nil {
 		return vmListing{}, access.Unanswered(order.Service, err)
 	}
@@ -66,12 +71,22 @@ func (s *Server) listVMsHere(ctx context.Context, _ string, order listOrder, _ f
 		host := listedHost{Name: offer.Name, HasLibvirt: offer.HasLibvirt(), Failed: offer.State.Failed()}
 		for _, vm := range inventory.VMs {
 			if isActive(vm) && vm.HostID == offer.ID {
-				host.VMs = append(host.VMs, listedVM{ID: vm.ID, State: vmstate.OfListed(vm).Name, Priority: inventory.Details[vm.ID].Needs.Priority})
+				priority := priorityOnBattery(inventory.Details[vm.ID], tenants)
+				host.VMs = append(host.VMs, listedVM{ID: vm.ID, State: vmstate.OfListed(vm).Name, Priority: priority})
 			}
 		}
 		listing.Hosts = append(listing.Hosts, host)
 	}
 	return listing, nil
+}
+
+// priorityOnBattery returns the priority that is compared with shed_guests_below. An owner may give its VM up with a negative
+// priority, but can't take a larger share of the battery than the operator has given to its group.
+func priorityOnBattery(d oned.Details, tenants map[int]oned.Tenant) int {
+	if d.Needs.Priority < 0 {
+		return min(d.Needs.Priority, d.Rank(tenants))
+	}
+	return d.Rank(tenants)
 }
 
 // checkBasis returns an error for a request from a leader that was paused, and whose plan has changed since.

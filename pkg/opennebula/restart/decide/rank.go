@@ -11,13 +11,7 @@ import (
 // of that tenant, and the operator ranks the tenants.
 
 // rankOf returns the priority that a VM has in the whole cloud.
-func (s *Inventory) rankOf(vm int) int {
-	d := s.Details[vm]
-	if d.Tenant == oned.NoTenant {
-		return d.Needs.Priority
-	}
-	return s.Tenants[d.Tenant].Priority
-}
+func (s *Inventory) rankOf(vm int) int { return s.Details[vm].Rank(s.Tenants) }
 
 // precedes reports whether a VM of a tenant, with a priority of its own, comes before another VM.
 func (s *Inventory) precedes(tenant, priority, other int) bool {
