@@ -22,7 +22,7 @@ const (
 // Suspects contains the VMs that keepone does not start by itself, by their IDs.
 type Suspects map[int]Suspicion
 
-// Suspicion is what has happened on a host soon after keepone had started a VM there.
+// Suspicion is what has happened on a host soon after the restart of a VM there.
 type Suspicion struct {
 	Host string // in OpenNebula
 	// Victim is the name of another VM that has died there. Without one, the host was lost.
@@ -49,13 +49,13 @@ func (s Suspicion) Text() string {
 	if s.Victim != "" {
 		failure = fmt.Sprintf("%s died on %s", nameVMs([]string{s.Victim}, 1), s.Host)
 	}
-	return failure + " soon after keepone had started it there, so it may be the cause"
+	return failure + " soon after the VM was restarted there, so the VM may be the cause"
 }
 
 // SuspectsText returns the headline about suspects that still run. names may be shorter than vms.
 func SuspectsText(vms []int, names []string, s Suspicion) string {
 	them := itOrThem(len(vms))
-	text := fmt.Sprintf("%s died on %s soon after keepone had started %s there. keepone does not restart %s for an hour",
+	text := fmt.Sprintf("%s died on %s soon after the restart of %s there. keepone does not restart %s for an hour",
 		nameVMs([]string{s.Victim}, 1), s.Host, nameVMs(names, len(vms)), them)
 	return core.Truncate(terminal.Printable(text), core.MaxText/2)
 }

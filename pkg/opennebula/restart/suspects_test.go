@@ -146,14 +146,26 @@ func TestVMWhoseNeighborDiesIsNotRestarted(t *testing.T) {
 		inWorld(t, func(w *world) {
 			neighbor := w.addVM("RUNNING", n3)
 			vm := w.restartOnN3()
-			w.change(10*time.Second, func() { w.crash(neighbor, n3) })
+			w.change(time.Minute, func() { w.crash(neighbor, n3) })
 			w.wantStarted(neighbor, true)
-			if events := strings.Join(w.events(), "\n"); !strings.Contains(events, "VM vm0 died on n3 soon after keepone had started VM vm1 there") {
+			if events := strings.Join(w.events(), "\n"); !strings.Contains(events, "VM vm0 died on n3 soon after the restart of VM vm1 there") {
 				t.Errorf("the events are %s", events)
 			}
 			w.pass(after)
 			w.change(2*time.Hour, func() { w.crash(vm, n3) })
 			w.wantStarted(vm, !isHeld)
+		})
+	}
+}
+
+func TestVMThatDiesBesideASuspectLeavesIfItCan(t *testing.T) {
+	for isTied, want := range map[bool]int{false: n1, true: n3} {
+		inWorld(t, func(w *world) {
+			victim := w.addVM("RUNNING", n3)
+			victim.Needs.PCI = isTied
+			w.restartOnN3()
+			w.change(time.Minute, func() { w.crash(victim, n3) })
+			w.wantOn(victim, want)
 		})
 	}
 }

@@ -127,7 +127,8 @@ func (c vmCase) startHereOrElsewhere() Decision {
 		here = c.startHere(c.state.HostUp)
 	}
 	hasFailedHere := c.record.Attempts.count > 0 && !c.details.Needs.NoRestart
-	if (!mustLeave && !hasFailedHere) || !c.mayLeaveLiveHost() {
+	shouldLeave := mustLeave || hasFailedHere || c.diedBesideSuspect()
+	if !shouldLeave || !c.mayLeaveLiveHost() {
 		return here
 	}
 	// The commands for a host that is off lead to UNKNOWN, and from there to another host.

@@ -43,6 +43,19 @@ func (s *Inventory) suspectAfterCrash(crash opennebula.Crash) {
 	}
 }
 
+// diedBesideSuspect reports whether a VM has died on a host on which an earlier restart may have killed a VM. Its own start
+// there could kill the next one, although no log shows a lack of memory.
+func (c vmCase) diedBesideSuspect() bool {
+	isFirstStart := c.Cause == Crashed && c.Request == nil && !c.record.HasBegun()
+	if !isFirstStart || !c.isWhereItCrashed() {
+		return false
+	}
+	return slices.ContainsFunc(c.own.VMs, func(vm int) bool {
+		suspicion := c.Suspects[vm]
+		return vm != c.VM && suspicion.Victim != "" && suspicion.Host == c.own.Name
+	})
+}
+
 // IsOnProbation reports whether keepone has restarted the VM so recently that a failure on its host would make it a suspect.
 func (s *Inventory) IsOnProbation(vm int) bool {
 	restart, isKnown := s.NewestRestarts[vm]
