@@ -149,8 +149,8 @@ func (s *State) wasOffBefore(f Fence) bool {
 	return slices.ContainsFunc(s.Fences, func(old Fence) bool {
 		isEarlier := old.Node == f.Node && old.ID < f.ID
 		wasOff := old.PowerOn != nil || (old.WholeNode && old.State == FenceConfirmed)
-		isSameBoot := old.BootID == f.BootID
-		return isEarlier && wasOff && (isSameBoot || f.Ordered.Sub(old.Closed) < powerOffWindow)
+		stillCounts := old.BootID == f.BootID || f.Ordered.Sub(old.Closed) < powerOffWindow
+		return isEarlier && wasOff && stillCounts
 	})
 }
 

@@ -20,8 +20,9 @@ const (
 // battery.
 func (b builder) clockProblems(node core.NodeName) []Finding {
 	ahead, isKnown := b.facts.Clocks[node]
-	isSynced := b.facts.Own[node].ClockSynced
-	if !isKnown || b.facts.At.IsZero() || (isSynced != nil && *isSynced) {
+	synced := b.facts.Own[node].ClockSynced
+	isSynced := synced != nil && *synced
+	if !isKnown || b.facts.At.IsZero() || isSynced {
 		return nil
 	}
 	var latest time.Time

@@ -31,7 +31,8 @@ type cordons struct {
 // cordon disables the hosts of silent machines, and deletes the plans that involve a machine that is away. It does not call
 // OpenNebula while all machines are up. sweep enables a host again, unless it becomes a loss.
 func (k *hostKeeper) cordon(ctx context.Context, state *core.State, machines []hoststate.Machine) error {
-	isSilent, isAnyAway, isAnyNew := map[core.NodeName]bool{}, false, false
+	isSilent := map[core.NodeName]bool{}
+	isAnyAway, isAnyNew := false, false
 	for _, m := range machines {
 		isSilent[m.Name] = m.State == hoststate.Silent
 		isAnyAway = isAnyAway || m.State == hoststate.Silent || m.State == hoststate.Off
@@ -51,7 +52,8 @@ func (k *hostKeeper) cordon(ctx context.Context, state *core.State, machines []h
 	}
 	hosts := matchHosts(state, offers, machines)
 	for _, h := range hosts {
-		if isSilent[h.Machine.Name] && !k.cordons.done[h.Machine.Name] && h.HasLibvirt() && h.State != oned.HostOffline {
+		isNewlySilent := isSilent[h.Machine.Name] && !k.cordons.done[h.Machine.Name]
+		if isNewlySilent && h.HasLibvirt() && h.State != oned.HostOffline {
 			k.cordons.done[h.Machine.Name] = false // it may get its mark, although the next call fails
 			if err := k.disableHost(ctx, h, "disabled a silent host in OpenNebula"); err != nil {
 				return err

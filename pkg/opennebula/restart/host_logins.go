@@ -56,7 +56,8 @@ func (k *hostKeeper) hasAllLogins(s *decide.Inventory, l *loss) bool {
 		l.Obstacle, l.Advice = describeLogins(l.host, check.faults)
 	}
 	if check.running == nil && s.Now.Sub(check.began) >= pause {
-		result, name, peers := make(chan []logins.Fault, 1), l.host.Name, peersInUse(s, l.host)
+		result := make(chan []logins.Fault, 1)
+		name, peers := l.host.Name, peersInUse(s, l.host)
 		check.running, check.began = result, s.Now
 		k.querying.Go(k.running, func(ctx context.Context) { result <- k.Machines.CheckLogins(ctx, name, peers) })
 	}

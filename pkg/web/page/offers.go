@@ -108,7 +108,8 @@ func (v View) calm() bool {
 // NodeOffers returns the actions for a node that make sense now.
 func (v View) NodeOffers(n status.Node) []offer {
 	isLost := n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
-	if v.mayAct() && isLost && !n.Heard && n.CanPowerOn && v.plannedWorkOn(n) == "" {
+	needsPowerOn := isLost && !n.Heard && v.plannedWorkOn(n) == ""
+	if v.mayAct() && needsPowerOn && n.CanPowerOn {
 		return append(powerOnOffers(n.Name), v.drainOffers(n)...)
 	}
 	return v.drainOffers(n)
