@@ -89,6 +89,7 @@ func (l line) Off(context.Context) error {
 	}
 	l.p.w.note(eventPowerOff, "%s by=%s", b.n.name, l.p.n.name)
 	l.p.w.checks.spares(b.n)
+	l.p.w.powerOffs[b.n.life] = l.p.w.now
 	if !l.b.lies && !l.b.ignores {
 		l.p.w.at(b.lag, b.n.powerOffByDevice)
 	}

@@ -50,6 +50,20 @@ func (c *ceph) pools() []realceph.Pool {
 	return []realceph.Pool{pool("rbd", false), pool(simulatedSite.CephPool, c.datastoreNeedsAll), pool("scratch", true)}
 }
 
+// needs reports whether the datastore would accept no writes without a node, or the monitors would have no quorum.
+func (c *ceph) needs(n *node) bool {
+	if !c.w.shape.Converged || n.outside {
+		return false
+	}
+	others := 0
+	for _, m := range c.w.nodes[:c.monitors()] {
+		if m != n && m.alive() {
+			others++
+		}
+	}
+	return c.datastoreNeedsAll || others <= c.monitors()/2
+}
+
 // isOSDUp reports whether the OSD map lists the OSD of a node as up.
 func (c *ceph) isOSDUp(n *node) bool {
 	if !n.power {

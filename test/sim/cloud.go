@@ -30,6 +30,7 @@ import (
 //	vm_crashes.go     VMs that end on a healthy host
 //	vm_operator.go    what an operator repairs by hand
 //	vm_checks.go      the guarantees
+//	vm_excuses.go     why a VM may stay down
 
 // cloud is the OpenNebula in service one, with its hosts and VMs.
 type cloud struct {
@@ -45,6 +46,8 @@ type cloud struct {
 	monitoredBy frontEnd       // the run of the front-end whose timers the hosts have
 	processes   int            // how many VMs and deployments were started
 	osdmap      uint64         // that all OSDs with disks of VMs have
+
+	quorumLackedAt time.Duration // when most voters were last silent; 0: never
 }
 
 // cloudHost is a KVM host.
@@ -67,6 +70,9 @@ type cloudHost struct {
 
 	lacksMemory bool // its kernel kills VMs while it runs more than room
 	room        int
+
+	silences   []silence // the oldest first
+	wasLeaving bool      // a second ago
 }
 
 const vmMemory = 1 << 20 // KiB
@@ -120,6 +126,7 @@ func (c *cloud) everySecond() {
 		c.useDisks()
 		c.watchSignsOfLife()
 		c.watchWellHosts()
+		c.watchSilences()
 		c.checkVMs()
 		c.everySecond()
 	})

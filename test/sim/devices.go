@@ -112,8 +112,10 @@ func (n *node) openDevices(target *node, spec core.BMCSpec) fence.Handle {
 
 // readOff notes that a device has reported a machine as off.
 func (n *node) readOff() {
+	n.readOffAt = n.w.now
 	if n.power {
 		n.belied, n.beliedAt = true, n.w.now
+		n.hasMisled = true
 	}
 }
 
@@ -146,11 +148,31 @@ func (w *World) levelsRest(n *node) bool {
 	return w.shape.Devices == bmcAndOutlets && w.now-n.deviceRepairedAt < rest
 }
 
-// canProveOff is devicesWork for a machine that is off. Its devices may be slow, within their timeouts.
-func (w *World) canProveOff(n *node) bool {
+// canBePoweredOff is devicesWork for the deadline of VMs. That includes devices that are slow within their timeouts, and outlets
+// that stand in for a dead BMC. A device that has seemed to be wrong does not count until the cluster has settled.
+func (n *node) canBePoweredOff() bool {
 	bmc, pdu := *n.bmc, n.pdu
 	bmc.slow, pdu.slow = 0, 0
-	return bmc.well() && pdu.well() && !w.isDistrusted(n) && !w.mayStillBeBooting(n) && !n.seemsToBoot()
+	switch {
+	case n.hasMisled:
+		return false
+	case n.w.shape.Devices == onlyBMC:
+		return bmc.well()
+	case n.w.shape.Devices == onlyOutlets:
+		return pdu.well()
+	}
+	return bmc.well() || (bmc.isDead() && pdu.well())
+}
+
+// hasReachedPowerOffLimit reports whether the script's limit of power-offs is used up.
+func (w *World) hasReachedPowerOffLimit() bool {
+	recent := 0
+	for _, at := range w.powerOffs {
+		if w.now-at <= time.Hour {
+			recent++
+		}
+	}
+	return w.shape.PowerOffs > 0 && recent >= w.shape.PowerOffs
 }
 
 // isDistrusted reports whether keepone still has a problem with a device that has been repaired, or has seemed to lie.

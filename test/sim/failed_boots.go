@@ -37,11 +37,6 @@ func (n *node) hangInSelfTest() {
 	n.pdu.off = [2]bool{}
 }
 
-// seemsToBoot reports whether nobody can know yet that a machine will fail to boot.
-func (n *node) seemsToBoot() bool {
-	return n.failsToBoot && n.isInSelfTest && n.w.now-n.selfTestSince < bootPatience
-}
-
 // hasVMsOnBrokenMachine reports whether OpenNebula lists an active VM on a lost machine that would fail to boot. An episode
 // lasts until those VMs have moved, because the repair would hide that they were down for good.
 func (w *World) hasVMsOnBrokenMachine() bool {

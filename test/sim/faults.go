@@ -30,15 +30,18 @@ type faultSet struct {
 	unwatched    map[*node]bool // it has no watchdog
 	keyless      map[*node]bool // its key may not blocklist
 	repairs      []*func()
-	harmful      int             // how many of them are not repaired yet, and are not in harmless
-	lasting      int             // how many of those suspend the deadline of VMs
+	harmful      int // how many of them are not repaired yet, and are not in harmless
+	lasting      map[lastingFault]int
 	seen         map[string]bool // commands that had an effect
 	upgradesFail bool            // the command of each upgrade exits with 1
 	missed       bool            // the newest one had no effect, or none yet
 }
 
 func newFaultSet() *faultSet {
-	return &faultSet{seen: map[string]bool{}, services: map[serviceFault]bool{}, unwatched: map[*node]bool{}, keyless: map[*node]bool{}}
+	return &faultSet{
+		seen: map[string]bool{}, services: map[serviceFault]bool{}, unwatched: map[*node]bool{}, keyless: map[*node]bool{},
+		lasting: map[lastingFault]int{},
+	}
 }
 
 // harmless are faults that do not switch off the checks that VMs restart, that a cluster comes back with the mains,
@@ -46,12 +49,6 @@ func newFaultSet() *faultSet {
 var harmless = []string{"bmc-slow", "outlets-slow", "bmc-dead", "pull-plug", "unreachable", "ups-silent", "ups-stuck", "ups-shutdown-flag", "pause", "boot-fails", "drivers-mute", "upgrade-fails", "on-battery", "battery-low"}
 
 func (f *faultSet) onlyHarmless() bool { return f.harmful == 0 }
-
-// harmlessToVMs are further faults during which a VM keeps its deadline, however long they last.
-var harmlessToVMs = []string{"vm-hangs-hosts", "host-lacks-memory", "outlet-dead", "bmc-password", "link-down"}
-
-// briefFault is the longest fault that the deadline of a VM includes.
-const briefFault = 45 * time.Second
 
 // losing are commands that usually cost a service its holder.
 var losing = []string{"power-cut", "power-cut", "power-cut", "reboot", "isolate", "cut-off", "pause", "pause", "suspend", "crash"}
@@ -212,11 +209,8 @@ func (w *World) strike(a Act) {
 	}
 	if !slices.Contains(harmless, a.Command) {
 		repair = countUntil(repair, &w.faults.harmful)
-		isBrief := a.For > 0 && a.For <= briefFault
-		if !isBrief && !slices.Contains(harmlessToVMs, a.Command) {
-			repair = countUntil(repair, &w.faults.lasting)
-		}
 	}
+	repair = w.faults.noteIfLasting(a, n, repair)
 	once := &repair
 	w.faults.repairs = append(w.faults.repairs, once)
 	if a.For > 0 {

@@ -35,6 +35,8 @@ type node struct {
 	failsToBoot      bool          // each self-test lasts forever
 	selfTestSince    time.Duration // of such a machine
 	hasBootedAtOnce  bool          // within instantBoot after a loss of power
+	hasMisled        bool          // its devices have seemed to be wrong since the cluster last settled
+	readOffAt        time.Duration // when its devices last reported off
 	belied           bool          // a fence device reported off while it was on, in this boot
 	beliedAt         time.Duration // last
 	deadPath         int           // to a LUN, from 1; 0: none
@@ -210,6 +212,7 @@ func (n *node) boot() {
 	n.bootedAt = n.w.now
 	if n.w.now-n.cutAt < instantBoot {
 		n.hasBootedAtOnce = true
+		n.hasMisled = true
 	}
 	n.forget()
 	n.w.say("%s boots as %s", n.name, n.life)

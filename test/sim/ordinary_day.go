@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -134,35 +133,4 @@ func (c *checks) doesNoHarm(format string, args ...any) {
 	if c.w.shape.NoFailure {
 		c.breaks("I10: no machine has failed, and "+format, args...)
 	}
-}
-
-// hasLongWait reports whether the status announces that a silent machine gets more than guests_after. The scenarios check the
-// length of each such wait.
-func (c *cloud) hasLongWait(h *cloudHost) bool {
-	needsIntervention := c.isLifeless(h.n) || (!h.n.power && c.w.shape.Devices != onlyBMC)
-	return needsIntervention && c.isSpared(h)
-}
-
-// sourceHasLongWait is hasLongWait for the hanging source of a live migration, which may still have the VM (I3).
-func (c *cloud) sourceHasLongWait(g *simVM) bool {
-	if g.LCM != onedtest.LCMMigrate || len(g.Placements) < 2 {
-		return false
-	}
-	source := c.hosts[g.Placements[len(g.Placements)-2].HostID]
-	return source.n.power && !source.n.alive() && c.isSpared(source)
-}
-
-func (c *cloud) isSpared(h *cloudHost) bool {
-	w, leader := c.w, c.w.raft.leader
-	if h.isFenced || !w.hasLeader() {
-		return false
-	}
-	state := leader.daemon.state()
-	view := leader.daemon.observer.View(*state, leader.read(), w.raft.voterNames())
-	if _, isProven := state.LastProof(h.n.name); isProven && state.Refutation(view, h.n.name) == core.NotRefuted {
-		return false
-	}
-	i := core.Intervention{Kind: core.PowerOffForVMs, Machine: h.n.name, Service: service(0)}
-	wait := core.Patience(state, view, leader.daemon.clusterNow(), i)
-	return wait.Waits() && wait.Rule != core.RuleSilence
 }

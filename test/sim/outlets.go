@@ -75,6 +75,9 @@ func (o outlet) IsOn(ctx context.Context) (bool, error) {
 		o.n.readOff()
 		return false, nil
 	}
+	if o.n.pdu.isCut() {
+		o.n.readOffAt = o.n.w.now
+	}
 	return !o.n.pdu.off[o.number], nil
 }
 
@@ -92,6 +95,7 @@ func (o outlet) Switch(ctx context.Context, on bool) error {
 	case n.pdu.isCut() && !wasCut:
 		n.w.note(eventPowerOff, "%s by=%s outlets", n.name, by)
 		n.w.checks.spares(n)
+		n.w.powerOffs[n.life] = n.w.now
 		n.w.at(0, n.powerOffByDevice) // not in this process, which may run on that machine
 	case wasCut && on: // its firmware boots when it gets power
 		n.w.note(eventPowerOn, "%s by=%s outlets", n.name, by)

@@ -81,6 +81,9 @@ func Draw(seed uint64) Plan {
 		}
 		p.Episodes = append(p.Episodes, drawPrediction(rng, shape)) // for VMs that may be near their limit of restarts
 		drawUsers(seed, p.Episodes)
+		for range lastingLossEpisodes {
+			p.Episodes = append(p.Episodes, drawLastingLoss(rng, shape))
+		}
 		// These come first, while each machine still has VMs, and none has been powered off.
 		p.Episodes = slices.Insert(p.Episodes, 0, drawReaction(rng, shape))
 	}

@@ -105,3 +105,24 @@ func drawLyingDevice(rng *rand.Rand, shape Shape) []Act {
 	slow.At = again.At
 	return []Act{lie, silence, again, slow}
 }
+
+const lastingLossEpisodes = 2
+
+// besideLastingLoss are faults that must not keep the VMs of another machine down.
+var besideLastingLoss = []string{"bmc-dead", "bmc-password", "libvirt-hangs", "vm-network-missing", "disk-full", "link-down", "clock-set-back"}
+
+// drawLastingLoss draws a machine that falls silent and is not repaired before its VMs have moved. Another machine may have been
+// faulty for a while.
+func drawLastingLoss(rng *rand.Rand, shape Shape) Episode {
+	const lostAt = 20 * time.Second
+	machines := shuffledMachines(rng, shape)
+	losses := [][]string{{"pause"}, {"pause"}, {"isolate", "unplug"}, {"pull-plug"}, {"unreachable"}}
+	var acts []Act
+	if rng.IntN(3) > 0 {
+		other := drawOn(rng, shape, machines[1], besideLastingLoss...)
+		other.At, other.For = 0, 0
+		acts = append(acts, other)
+	}
+	acts = append(acts, together(machines[0], lostAt, 0, losses[rng.IntN(len(losses))])...)
+	return Episode{Calm: 2 * time.Hour, Acts: acts}
+}

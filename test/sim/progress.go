@@ -99,7 +99,7 @@ func (w *World) obstacle(i int) string {
 		return excuseStranger
 	case !w.ceph.well() || img.lingers > 0:
 		return excuseCeph
-	case w.shape.PowerOffs > 0:
+	case w.hasReachedPowerOffLimit():
 		return excusePowerOffLimit
 	case w.faults.ofService(service(i)):
 		return excuseServiceFault
@@ -320,8 +320,15 @@ func (b *bmc) well() bool {
 	return !b.isDead() && !b.lies && !b.ignores && b.lag <= time.Second && !b.flaps && b.swapped == nil && b.refuses == nil && b.slow == 0
 }
 
+// The deadlines include these delays of each operation of Ceph, and of each OSD map.
+const (
+	includedSlowness = 500 * time.Millisecond
+	includedLateness = 5 * time.Second
+)
+
 func (c *ceph) well() bool {
-	return c.answers() && !c.refuses && !c.keeps && c.slow+c.late == 0 && max(c.stall, slices.Max(c.blocked[:])) <= c.w.now
+	isPrompt := c.slow <= includedSlowness && c.late <= includedLateness
+	return c.answers() && !c.refuses && !c.keeps && isPrompt && max(c.stall, slices.Max(c.blocked[:])) <= c.w.now
 }
 
 // well reports whether Pacemaker runs on a majority and on every node that is up, and has only its

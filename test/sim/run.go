@@ -136,6 +136,9 @@ func (w *World) repaired() string {
 		return "everything is repaired, but " + w.unsettled()
 	}
 	w.plant.planWatch = planWatch{}
+	for _, n := range w.machines() {
+		n.hasMisled = false
+	}
 	w.cloud.endEpisode()
 	return ""
 }

@@ -40,6 +40,7 @@ type World struct {
 	busy            int // starts, stops and fences that have not ended
 	tokens          int // of requests
 	journal         journal
+	powerOffs       map[core.BootID]time.Duration // when keepone last ordered the power-off of each boot
 	backups         map[core.ServiceName]*backups
 	document        core.Spec // what the cluster document has while no fault changes it
 
@@ -52,6 +53,7 @@ func New(shape Shape, verbose bool) *World {
 		excused: newExcused(), rng: source(shape.Seed), shape: shape,
 		names: map[core.NodeName]*node{}, backups: map[core.ServiceName]*backups{}, trace: newTrace(verbose), clients: serviceNetwork{unplugged: map[*node]bool{}, wrongVLAN: map[*node]bool{}},
 	}
+	w.powerOffs = map[core.BootID]time.Duration{}
 	spec := makeSpec(shape)
 	w.document = spec
 	w.plant = plant{ups: upsModel{truth: nut.Reading{Charge: fullCharge}}, noOut: map[string]bool{}, ran: map[string]bool{}}

@@ -114,12 +114,7 @@ func (c *cloud) hasStorageFence() bool {
 
 // isLifeless reports whether nothing of a machine can respond, not even a fence device.
 func (c *cloud) isLifeless(n *node) bool {
-	w := c.w
-	if !n.bmc.isDead() || w.shape.Devices != onlyBMC {
-		return false
-	}
-	isInCorosync := w.shape.OwnRing && !n.outside
-	return !n.alive() || (w.clients.unplugged[n] && !w.net.reachesCeph(n) && !isInCorosync)
+	return c.isSilent(n) && n.bmc.isDead() && c.w.shape.Devices == onlyBMC
 }
 
 // couldCutOff reports whether keepone has everything that it needs for the storage fence of a machine.
@@ -144,13 +139,6 @@ func (c *cloud) watchWellHosts() {
 		}
 		h.wellUntil = played
 	}
-}
-
-// isDown reports whether the VM has no process, or only ones that a storage fence has replaced or should replace.
-func (c *cloud) isDown(g *simVM) bool {
-	return !slices.ContainsFunc(g.copies, func(p *vmCopy) bool {
-		return p.runs() && !p.hasLostDisks() && !c.couldCutOff(c.hosts[p.n.id])
-	})
 }
 
 // gainsFromStorageFence reports whether the VM may start elsewhere once its host is cut off.

@@ -10,14 +10,13 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/driver/oned/onedtest"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
 )
 
 const (
-	// restartBound is how long a VM that could run may be down. It races the readings of a slow fence device, the boot
-	// of a host, and OpenNebula's refusal to revive a VM that has just ended.
+	// restartBound is how long a VM that could run may be down. It races the ordinary wait for a silent host, the readings
+	// of a slow fence device, the boot of a host, and OpenNebula's refusal to revive a VM that has just ended.
 	restartBound = 2 * time.Minute
 	// noticeBound is how long a VM may be down before the status names it.
 	noticeBound = 2 * time.Minute
@@ -30,6 +29,9 @@ type vmWatch struct {
 	hasCrashed    bool          // since it last ran well
 	loginKilledBy *daemon       // the run of keeponed that has killed the login of its driver, which then did not respond
 	couldRun      time.Duration // since then it is down although it could run; 0: it runs, or it can't
+	excused       vmExcuse
+	waitEnds      time.Duration // of a silent host that it depends on; 0: there was no long wait
+	slowness      time.Duration // of that host's fence devices
 	unnoticed     time.Duration // since then it is down, and the status could name it; 0: it runs, or it was named
 }
 
@@ -183,6 +185,8 @@ func (c *cloud) checkVMs() {
 	for _, g := range c.vms {
 		if g.terminated || g.isOffOnPurpose || !c.isDown(g) {
 			g.couldRun, g.unnoticed = 0, 0
+			g.excused = vmExcuse{}
+			g.waitEnds, g.slowness = 0, 0
 			if g.mayBeSuspectUntil < w.now {
 				g.mayBeSuspectUntil = 0
 			}
@@ -203,22 +207,26 @@ func (c *cloud) checkVMs() {
 		}
 		isShed := awaitsUPS && isBeingStopped(state, g)
 		attended := atWork && !state.Maintenance.On && w.plan() == "" && !isShed
-		var why excuse
+		var excused vmExcuse
 		switch {
 		case w.plan() != "" || isShed:
-			why = excusePlan
+			excused.why = excusePlan
 		case !atWork:
-			why = excuseFrontEndDown
+			excused.why = excuseFrontEndDown
 		case state.Maintenance.On:
-			why = excuseOperator
+			excused.why = excuseOperator
 		case !compared:
-			why = excuseRollback
+			excused.why = excuseRollback
 		default:
-			why = cmp.Or(c.watchHeldVM(state, g), c.restartExcuse(g))
+			excused = cmp.Or(vmExcuse{why: c.watchHeldVM(state, g)}, c.restartExcuse(g))
 		}
-		w.excused.duringDowntimeOf(g, why, attended)
-		if w.hasLasted(&g.couldRun, why == "", restartBound) {
-			w.checks.stalls("%s for %s, although it could run", c.standing(g), restartBound)
+		if excused != g.excused && excused.why != "" {
+			w.say("%s is down, and has no deadline: %s", g.Name(), excused)
+		}
+		g.excused = excused
+		w.excused.duringDowntimeOf(g, excused.why, attended)
+		if w.hasLasted(&g.couldRun, excused.why == "", 0) && w.now > c.renewDeadline(g) {
+			w.checks.stalls("%s for %s, although it could run", c.standing(g), (w.now - g.couldRun).Round(time.Second))
 		}
 		if w.hasLasted(&g.unnoticed, attended && g.byHand.needsNotice() && c.isWatched(state, g), noticeBound) {
 			g.unnoticed = 0
@@ -250,16 +258,9 @@ func hasMachine(state *core.State, name core.NodeName) bool {
 // operator has removed it from the cluster. keepone can neither query that node nor prove it off (I3). The status must still
 // name the VM.
 func (c *cloud) mayRunOnRemovedNode(g *simVM) bool {
-	for i, p := range g.Placements {
-		n := c.hosts[p.HostID].n
-		wasFailedTarget := p.Run.IsZero() && p.Prolog.IsZero()
-		isSource := g.LCM == onedtest.LCMMigrate && i == len(g.Placements)-2
-		isRemoved := !n.power && !hasMachine(c.w.raft.newest(), n.name)
-		if isRemoved && (wasFailedTarget || isSource) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.possibleHostsOf(g), func(h *cloudHost) bool {
+		return !h.n.power && !hasMachine(c.w.raft.newest(), h.n.name)
+	})
 }
 
 // hasLasted reports whether a condition has been true for longer than a bound. since keeps its beginning.
@@ -271,68 +272,6 @@ func (w *World) hasLasted(since *time.Duration, condition bool, bound time.Durat
 		*since = w.now
 	}
 	return condition && w.now-*since > bound
-}
-
-// restartExcuse returns what keepone lacks to start a VM that is down, if anything. It uses the truth,
-// and not what keepone believes.
-func (c *cloud) restartExcuse(g *simVM) excuse {
-	switch {
-	case g.byHand != noHandwork:
-		return g.byHand.excuse()
-	case c.w.faults.lasting > 0, c.hasCrashedUnseen(g):
-		return excuseOtherFault
-	case !c.isInCluster(c.w.raft.newest(), g) || c.mayRunOnRemovedNode(g):
-		return excuseRemovedNode
-	}
-	if slices.ContainsFunc(c.hosts, c.hasLongWait) || c.sourceHasLongWait(g) {
-		return excuseLongWait
-	}
-	for _, h := range c.hosts {
-		if !h.n.belied && g.gainsFromStorageFence() && c.couldCutOff(h) {
-			continue
-		}
-		if h.n.belied || (!h.n.power && !c.w.canProveOff(h.n)) {
-			return excuseHostNotProven
-		}
-		isRunningNode := h.n.power && !h.n.outside
-		if isRunningNode && (!h.n.prompt() || !c.w.isMember(h.n)) {
-			return excuseUnwellNode
-		}
-	}
-	if own := c.hostOf(g).n; own.power && !c.isLifeless(own) {
-		// I3: a later run of keeponed does not know of that kill, and has to wait until ssh would have given up.
-		isKillForgotten := g.loginKilledBy != nil && g.loginKilledBy.n.daemon != g.loginKilledBy
-		if isKillForgotten && c.w.now < max(own.bootedAt, c.hostOf(g).unblockedAt)+loginPatience {
-			return excuseLoginInFlight
-		}
-		isBooting := own.alive() && c.w.now < c.hostOf(g).logins // restartBound includes that
-		return excuseUnless(c.reaches(own) || isBooting, excuseOwnHost)
-	}
-	if own := c.hostOf(g); own.n.power && (!g.gainsFromStorageFence() || !c.couldCutOff(own)) {
-		return excuseHostNotProven
-	}
-	if c.looksLikeLostNetwork(c.hostOf(g).n) {
-		return excuseLongWait
-	}
-	return excuseUnless(slices.ContainsFunc(c.hosts, c.takesVMs), excuseNoHost)
-}
-
-// looksLikeLostNetwork reports whether a standalone host is dead behind outlets that are on, and so are most others.
-// keepone can't tell that from a failed switch, and powers none of them off. The status must still name their VMs.
-func (c *cloud) looksLikeLostNetwork(own *node) bool {
-	seemsOn := func(n *node) bool {
-		return n.outside && !n.power && c.w.shape.Devices == onlyOutlets && !n.pdu.isCut()
-	}
-	dead, running := 0, 0
-	for _, h := range c.hosts {
-		switch {
-		case seemsOn(h.n):
-			dead++
-		case h.n.outside && h.n.power:
-			running++
-		}
-	}
-	return seemsOn(own) && dead > max(running, 1)
 }
 
 // isRestarting reports whether some VM is down that could run.
@@ -379,7 +318,7 @@ func (c *cloud) standing(g *simVM) string {
 	if on := g.copiesOf(); len(on) > 0 {
 		is = fmt.Sprint("runs on ", on)
 		if c.isDown(g) {
-			is += " without its disks"
+			is += ", without its disks or on a silent host"
 		}
 	}
 	return fmt.Sprintf("%s %s (%s on %s)", g.Name(), is, g.StateName(), g.Current().Host)

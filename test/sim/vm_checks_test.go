@@ -82,6 +82,33 @@ func TestNoticesAVMThatIsNotRestarted(t *testing.T) {
 	wantStalled(t, w, "although it could run")
 }
 
+func TestDeadlineOfAVMOnAHangingHost(t *testing.T) {
+	const hangsAt = 30 * time.Second
+	for name, c := range map[string]struct {
+		before   string
+		deadline time.Duration // after the hang; 0: none
+		excuse   string
+	}{
+		"alone":                           {deadline: restartBound},
+		"another node has lasting faults": {before: "at 10s libvirt-hangs n4\nat 10s bmc-dead n4", deadline: restartBound},
+		"together with another node":      {before: "at 25s pause n4", deadline: networkFaultWait + restartBound - ordinaryWait},
+		"long after another node":         {before: "at 10s pause n4", deadline: restartBound},
+		"the holder has a lasting fault":  {before: "at 10s libvirt-hangs n2", excuse: "n2: " + excuseOtherFault},
+		"its BMC does not power it off":   {before: "at 10s bmc-ignores-orders n3", excuse: "n3: " + excuseHostNotProven},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := vmWorld(t, "nodes 5\n"+c.before+"\nat 30s pause n3", 50*time.Second)
+			g := w.cloud.vms[4]
+			if g.excused.String() != c.excuse {
+				t.Fatalf("the excuse is %q", g.excused)
+			}
+			if deadline := w.cloud.renewDeadline(g) - hangsAt; c.deadline > 0 && (deadline-c.deadline).Abs() > 2*time.Second {
+				t.Errorf("the deadline is %s after the hang", deadline)
+			}
+		})
+	}
+}
+
 // The outlets of a dead host are still on. One such host is fenced, but two look like a failed switch.
 func TestDeadHostsBehindOutlets(t *testing.T) {
 	for _, dead := range [][]core.NodeName{{"h1"}, {"h1", "h2"}} {
@@ -90,7 +117,7 @@ func TestDeadHostsBehindOutlets(t *testing.T) {
 			w.at(0, w.names[name].cut)
 		}
 		w.Run(w.now + time.Second) // before a fence switches the outlets off
-		isExcused := w.cloud.looksLikeLostNetwork(w.names["h1"])
+		isExcused := w.cloud.looksLikeLostNetwork(w.cloud.hosts[w.names["h1"].id])
 		w.Run(w.now + restartBound + time.Minute)
 		wantDown := len(dead) > 1
 		if w.checks.failed() || isExcused != wantDown || w.cloud.anyDown() != wantDown {
