@@ -19,7 +19,7 @@ var (
 	// harmlessToVMs are faults besides harmless that are no excuse as such. restartExcuse looks at the machines that remain.
 	harmlessToVMs = []string{
 		"vm-hangs-hosts", "host-lacks-memory", "vm-shuts-down", "outlet-dead", "bmc-password", "link-down", "isolate", "unplug", "cut-off",
-		"reaches-only-ceph", "suspend", "orderly-reboot", "daemon-down", "datastore-needs-all",
+		"reaches-only-ceph", "suspend", "orderly-reboot", "daemon-down", "datastore-needs-all", "config-change", "policy-change", "nodes-change",
 	}
 	faultsOfCeph = []string{"ceph-slow", "ceph-away", "osdmaps-late", "blocklist-refused", "unblock-refused"}
 )
