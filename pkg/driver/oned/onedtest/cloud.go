@@ -98,13 +98,15 @@ func (c *Cloud) VM(id int) *VM {
 	return nil
 }
 
-// Offer returns a host with its VMs and its free memory.
+// Offer returns a host with its VMs and its free memory. During a live migration a VM counts on both hosts.
 func (c *Cloud) Offer(h *Host) oned.Offer {
 	offer := oned.Offer{Host: oned.Host{ID: h.ID, Name: h.Name, State: h.State}, Driver: h.Driver, Lost: h.HasMark(MarkLost), Heard: h.DataAt}
 	offer.Held = h.HasMark(MarkHeld)
 	offer.RestartsAgent = h.HasMark(MarkAgentRestart)
 	for _, vm := range c.VMs {
-		if vm.State != oned.StateDone && vm.Last().HostID == h.ID && !vm.IsUncounted {
+		isLeaving := vm.LCM == LCMMigrate && len(vm.Placements) > 1 && vm.PreviousHost() == h.ID
+		isThere := vm.State != oned.StateDone && vm.Last().HostID == h.ID
+		if (isThere || isLeaving) && !vm.IsUncounted {
 			offer.VMs = append(offer.VMs, vm.ID)
 			offer.Free.Memory -= vm.Needs.Memory
 		}
