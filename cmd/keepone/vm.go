@@ -36,7 +36,7 @@ func vmShowCommand(c *console.Console) *cobra.Command {
 		if err != nil {
 			return result{}, err
 		}
-		report := opennebula.NewVMReport(&snapshot.State, snapshot.Facts.Now, vms[0])
+		report := opennebula.NewVMReport(&snapshot.State, opennebula.Instant{At: snapshot.Facts.Now, Wall: snapshot.Facts.At}, vms[0])
 		return result{value: report, text: func(w io.Writer, s terminal.Style) error { return opennebula.VMReportText(w, report, s) }}, nil
 	})
 	cmd.Flags().StringVar(&service, "service", "", "the `service` of the VM, if there are several front-ends")

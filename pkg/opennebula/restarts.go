@@ -54,6 +54,9 @@ type Restart struct {
 	At core.Time `json:"-"`
 }
 
+// Instant returns when the VM ran again.
+func (r Restart) Instant() Instant { return Instant{At: r.At, Wall: r.Time} }
+
 const (
 	// RestartWindow is the time within which the restarts of one VM are limited.
 	RestartWindow = time.Hour
@@ -104,10 +107,10 @@ func (l RestartLog) withoutOldest(now core.Time) RestartLog {
 }
 
 // Counts returns the number of restarts within RestartWindow, by VM.
-func (l RestartLog) Counts(now core.Time) map[int]int {
+func (l RestartLog) Counts(now Instant) map[int]int {
 	counts := map[int]int{}
 	for _, batch := range l {
-		if now.Sub(batch.At) >= RestartWindow {
+		if now.Sub(Instant{At: batch.At, Wall: batch.Wall}) >= RestartWindow {
 			continue
 		}
 		for _, vm := range batch.VMs {

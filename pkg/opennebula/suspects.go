@@ -27,16 +27,19 @@ type Suspicion struct {
 	Host string // in OpenNebula
 	// Victim is the name of another VM that has died there. Without one, the host was lost.
 	Victim string `json:",omitempty"`
-	// Until is when the suspicion expires. It is 0 for a VM that is down, which stays a suspect until it runs.
-	Until core.Time `json:",omitempty"`
+	// Since is when SuspicionTime has begun. It is zero for a VM that is down, which stays a suspect until it runs.
+	Since Instant `json:",omitzero"`
 }
 
+// Expires reports whether the suspicion ends by itself.
+func (s Suspicion) Expires() bool { return s.Since.At != 0 }
+
 // SuspectsOf returns the suspects of a front-end, without those whose suspicion has expired. The result is not nil.
-func SuspectsOf(s *core.State, service core.ServiceName, now core.Time) Suspects {
+func SuspectsOf(s *core.State, service core.ServiceName, now Instant) Suspects {
 	row, _ := SuspectVMs.Get(s, string(service))
 	all := Suspects{}
 	for vm, suspicion := range row.Value {
-		if suspicion.Until == 0 || now < suspicion.Until {
+		if !suspicion.Expires() || now.Sub(suspicion.Since) < SuspicionTime {
 			all[vm] = suspicion
 		}
 	}

@@ -73,7 +73,7 @@ var (
 )
 
 // NewVMReport adds what State knows about a VM to its prediction.
-func NewVMReport(s *core.State, now core.Time, vm VMProtection) VMReport {
+func NewVMReport(s *core.State, now Instant, vm VMProtection) VMReport {
 	const maxRestarts = 10
 	service := core.ServiceName(vm.Service)
 	r := VMReport{Schema: status.Schema, VM: vm, Restarts: []Restart{}}

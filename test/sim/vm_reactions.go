@@ -162,7 +162,8 @@ func (c *cloud) watchHeldVM(state *core.State, g *simVM) excuse {
 	if g.mayBeSuspectUntil >= w.now {
 		g.mayBeSuspectUntil = w.now + suspicionTime
 	}
-	report := opennebula.NewVMReport(state, state.Now, opennebula.VMProtection{Service: string(service(0)), ID: g.ID})
+	now := opennebula.Instant{At: state.Now, Wall: w.wall()}
+	report := opennebula.NewVMReport(state, now, opennebula.VMProtection{Service: string(service(0)), ID: g.ID})
 	if report.Suspicion != "" && g.mayBeSuspectUntil == 0 {
 		w.checks.breaks("keepone holds %s back without a reason: %s", g.Name(), report.Suspicion)
 	}

@@ -33,9 +33,9 @@ func (r *cloudReader) read(ctx context.Context, state *core.State, machines []ho
 		MissingLinks: protection.MissingLinksOf(state, r.Service), Writes: opennebula.WritesOf(state, r.Service),
 	}
 	log := opennebula.RestartLogOf(state, r.Service)
-	s.Restarts = log.Counts(s.At)
+	s.Restarts = log.Counts(s.Instant())
 	s.NewestRestarts = log.Newest()
-	s.Suspects = opennebula.SuspectsOf(state, r.Service, s.At)
+	s.Suspects = opennebula.SuspectsOf(state, r.Service, s.Instant())
 	s.LacksVoter = lacksVoter(state)
 	s.Requirements = decide.RequirementResults{}
 	if spec := state.Spec.Service(r.Service); spec != nil {

@@ -164,7 +164,7 @@ func TestRestartsAndHomesAreRecorded(t *testing.T) {
 		vm := w.restartOnN3()
 		w.change(time.Minute, func() { w.crash(vm, n3) })
 		state, _ := w.Watch()
-		report := opennebula.NewVMReport(&state, w.Now(), opennebula.VMProtection{Service: "one", Host: "n3"})
+		report := opennebula.NewVMReport(&state, opennebula.Instant{At: w.Now()}, opennebula.VMProtection{Service: "one", Host: "n3"})
 		var got []string
 		for _, r := range report.Restarts {
 			got = append(got, fmt.Sprintf("%s %s→%s", r.Cause, r.From, r.To))

@@ -61,7 +61,7 @@ func lacksVoter(state *core.State) bool {
 
 // storeSuspects commits the suspects after a plan. An event names those that still run, because no problem in the status does.
 func (r *recorder) storeSuspects(ctx context.Context, state *core.State, s *decide.Inventory, p decide.Plan) error {
-	before, after := opennebula.SuspectsOf(state, r.Service, s.At), s.SuspectsAfter(p)
+	before, after := opennebula.SuspectsOf(state, r.Service, s.Instant()), s.SuspectsAfter(p)
 	change, err := opennebula.PutOfService(state, opennebula.SuspectVMs, r.Service, after, len(after) == 0)
 	command, hasChanged := change.(core.SetRow)
 	if err != nil || !hasChanged {
@@ -69,7 +69,7 @@ func (r *recorder) storeSuspects(ctx context.Context, state *core.State, s *deci
 	}
 	var running []int
 	for _, vm := range slices.Sorted(maps.Keys(after)) {
-		if _, isKnown := before[vm]; !isKnown && after[vm].Until != 0 {
+		if _, isKnown := before[vm]; !isKnown && after[vm].Expires() {
 			running = append(running, vm)
 		}
 	}

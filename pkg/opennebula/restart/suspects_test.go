@@ -47,7 +47,7 @@ func (w *world) wantOn(vm *worldVM, hosts ...int) {
 
 func (w *world) suspects() opennebula.Suspects {
 	state, _ := w.Watch()
-	return opennebula.SuspectsOf(&state, "one", w.Now())
+	return opennebula.SuspectsOf(&state, "one", opennebula.Instant{At: w.Now()})
 }
 
 func TestVMThatMayHaveHungItsNewHostIsNotStartedAgain(t *testing.T) {

@@ -34,7 +34,7 @@ func (v View) SelectedVM() *vmDetails {
 		return nil
 	}
 	m := all[at]
-	report := opennebula.NewVMReport(v.state, v.at, *m.VMProtection)
+	report := opennebula.NewVMReport(v.state, opennebula.Instant{At: v.at, Wall: v.Now}, *m.VMProtection)
 	details := &vmDetails{ID: m.ID, Name: m.Name, Facts: report.Facts()}
 	if m.isOutdated && !report.IsDown { // an old prediction is worthless
 		details.Facts = []opennebula.Fact{{Name: "Now", Text: "not known, because OpenNebula's reading is out of date"}}

@@ -90,6 +90,9 @@ func (h *Host) lacks(vm int) bool { return h.Domains != nil && !h.Domains.Has(vm
 // Wall returns the wall clock at a cluster time. The result is too late if the whole cluster was off since.
 func (s *Inventory) Wall(t core.Time) time.Time { return s.Now.Add(-s.At.Sub(t)) }
 
+// Instant returns the time of the pass.
+func (s *Inventory) Instant() opennebula.Instant { return opennebula.Instant{At: s.At, Wall: s.Now} }
+
 // EarliestWall is Wall with the time that cluster time has skipped while the whole cluster was off. The result is too
 // early if the leader's clock was behind.
 func (s *Inventory) EarliestWall(t core.Time) time.Time {

@@ -20,7 +20,8 @@ func (s *Inventory) SuspectAfterLoss(vm int, lost *Host, heard core.Time, wasSta
 	case wasStarting && last.HostID == lost.ID && !last.Run.IsZero():
 		sinceStart = s.Wall(heard).Sub(last.Run)
 	case restart.To == lost.Name:
-		sinceStart = max(heard.Sub(restart.At), 0) // it has run there, although it was recorded after the last heartbeat
+		lastHeard := opennebula.Instant{At: heard, Wall: s.EarliestWall(heard)}
+		sinceStart = max(lastHeard.Sub(restart.Instant()), 0) // it has run there, although it was recorded after the last heartbeat
 	default:
 		return
 	}
@@ -38,7 +39,7 @@ func (s *Inventory) suspectAfterCrash(crash opennebula.Crash) {
 		wasThereFirst := s.Wall(restart.At).Before(crash.At)
 		mayBeCause := isNeighbor && wasThereFirst && s.IsOnProbation(vm)
 		if mayBeCause && !isSuspect {
-			s.Suspects[vm] = opennebula.Suspicion{Host: h.Name, Victim: crash.Name, Until: s.At.Add(opennebula.SuspicionTime)}
+			s.Suspects[vm] = opennebula.Suspicion{Host: h.Name, Victim: crash.Name, Since: s.Instant()}
 		}
 	}
 }
@@ -59,7 +60,7 @@ func (c vmCase) diedBesideSuspect() bool {
 // IsOnProbation reports whether keepone has restarted the VM so recently that a failure on its host would make it a suspect.
 func (s *Inventory) IsOnProbation(vm int) bool {
 	restart, isKnown := s.NewestRestarts[vm]
-	return isKnown && s.At.Sub(restart.At) < opennebula.Probation
+	return isKnown && s.Instant().Sub(restart.Instant()) < opennebula.Probation
 }
 
 // SuspectsAfter returns the suspects once a plan is carried out. One that is down stays a suspect until it runs.
@@ -69,9 +70,9 @@ func (s *Inventory) SuspectsAfter(p Plan) opennebula.Suspects {
 		decided, isWanted := p[vm]
 		switch {
 		case isWanted && !decided.IsOver():
-			suspicion.Until = 0
+			suspicion.Since = opennebula.Instant{}
 			after[vm] = suspicion
-		case !isWanted && suspicion.Until != 0:
+		case !isWanted && suspicion.Expires():
 			after[vm] = suspicion
 		}
 	}
