@@ -142,8 +142,20 @@ func (c vmCase) afterReboot() []Finding {
 	switch {
 	case !c.host.endedWith(c.details, c.details.Last()): // it was shut down before, or its guest has shut itself down
 		return c.offSinceMove()
+	case c.mayHaveRunSinceReboot():
+		return nil
 	case c.host.State != oned.HostMonitored:
 		return c.wait("it ran until its host rebooted. OpenNebula does not monitor the host yet")
 	}
 	return c.orderUnlessElsewhere(orders[c.state.HostUp], "it ran until its host rebooted")
+}
+
+// mayHaveRunSinceReboot reports whether OpenNebula has noticed the VM's end too late for its host's reboot to be the cause.
+// Somebody has then started it from UNKNOWN, which leaves no trace in its history, and its guest has shut down since.
+func (c vmCase) mayHaveRunSinceReboot() bool {
+	noticed, couldNotice := c.details.Last().RunEnd, c.host.downSince
+	if started := c.host.f.Started; started.After(couldNotice) && started.Before(noticed) {
+		couldNotice = started
+	}
+	return noticed.Sub(couldNotice) > hookTime
 }

@@ -421,6 +421,22 @@ func TestAfterReboot(t *testing.T) {
 	}
 }
 
+// The host rebooted three hours ago, and OpenNebula has only just noticed that the VM is off.
+func TestLateEndIsNotBlamedOnAReboot(t *testing.T) {
+	for started, want := range map[time.Duration]string{-2 * time.Hour: "", -10 * time.Minute: "command onevm resume 12"} {
+		f := afterFailover()
+		f.Started = at(started)
+		f.State.History = []core.Event{{Kind: core.EventNode, Node: "n2", Reason: "online: booted", At: now.Add(-3 * time.Hour)}}
+		d := f.add(aliveHost, oned.StatePoweroff, 0)
+		d.Placements[0].Run, d.Placements[0].RunEnd, d.Placements[0].Action = at(-9*time.Hour), at(-5*time.Minute), oned.ActionMonitor
+		f.VMs[0].Action = oned.ActionMonitor
+		f.set(d)
+		if got := said(f); got != want {
+			t.Errorf("the front-end has run for %s: %q, want %q", -started, got, want)
+		}
+	}
+}
+
 // TestNeedDetails: Find asks for no more details than NeedDetails has.
 func TestNeedDetails(t *testing.T) {
 	for host := lostHost; host <= unknown; host++ {

@@ -25,6 +25,7 @@ func (f Facts) LeaveToRestart(service core.ServiceName, found []Finding) []Findi
 	for _, m := range f.State.Spec.Machines() {
 		row, _ := opennebula.Losses.Get(&f.State, opennebula.LossKey(service, m.Name))
 		found = f.withoutStartsOfLeft(m.Name, row.Value, found)
+		found = f.withoutResumesAfterLoss(m.Name, row.Value, found)
 		if !f.State.Maintenance.On { // otherwise the restart does nothing
 			found = f.leaveToLoss(m.Name, row.Value, found)
 		}
@@ -59,6 +60,19 @@ func leaveCrashed(crashed opennebula.Crashed, found []Finding) []Finding {
 		found[i].InStatus = true
 	}
 	return found
+}
+
+// withoutResumesAfterLoss drops the findings that would start a VM in POWEROFF because its host has rebooted, if the restart has
+// seen that boot and does not want the VM. Its guest has shut down later. OpenNebula's history does not show that it has run
+// again, because a start from UNKNOWN adds no record.
+func (f Facts) withoutResumesAfterLoss(machine core.NodeName, loss opennebula.Loss, found []Finding) []Finding {
+	if loss.Down == 0 || loss.Down < f.State.Machines[machine].LastDown() {
+		return found
+	}
+	return slices.DeleteFunc(found, func(one Finding) bool {
+		isResume := one.Order == OrderResume && vmstate.Named(one.State).Phase == vmstate.PoweredOff
+		return isResume && one.Node == machine && !slices.Contains(loss.DownVMs(), one.VM)
+	})
 }
 
 // withoutStartsOfLeft drops the findings that would start a VM which was being shut down when its host was lost.
