@@ -180,7 +180,7 @@ func (c AddProof) apply(n *nextState) error {
 				m.Heard = max(f.LastHeartbeat, node.LastHeartbeat)
 			})
 		}
-		n.markFenced(f.Node, p)
+		n.markFenced(f, p)
 	}
 	return nil
 }
@@ -264,10 +264,15 @@ func (n *nextState) lacksProof(f Fence) bool {
 }
 
 // markFenced sets the node's state to fenced if the proof is about its current boot.
-func (n *nextState) markFenced(name NodeName, p Proof) {
+func (n *nextState) markFenced(f Fence, p Proof) {
+	name := f.Node
 	node, ok := n.Nodes[name]
 	if !ok || node.BootID != p.BootID || node.State == NodeFenced {
 		return
+	}
+	// A node that is powered off while it is online still has the time of an earlier silence. Its next boot would record that one.
+	if node.State == NodeOnline && n.Level >= LevelSafeDefaults {
+		node.LastHeartbeat = max(node.LastHeartbeat, f.LastHeartbeat)
 	}
 	node.State, node.Since = NodeFenced, n.Now
 	node.Reason = fmt.Sprintf("%s by %s: %s", p.Kind, p.By, p.Reading)
