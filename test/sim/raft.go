@@ -393,6 +393,11 @@ func (d *daemon) catchUp(index uint64) {
 	}
 	d.applied = max(d.applied, index)
 	d.appliedAt = d.n.read()
+	l := d.n.w.raft.leader
+	isFollower := l != nil && l != d.n && l.daemon != nil
+	if !d.ready && isFollower { // a daemon that starts requests the leader's time
+		d.appliedAt = d.appliedAt.Add(-max(0, l.daemon.clusterNow().Sub(d.state().Now)))
+	}
 	d.ready = true
 	d.learned()
 	d.stir()

@@ -149,7 +149,8 @@ func (c *cloud) noteFailureOn(n *node, victim *simVM) {
 	for _, g := range c.vms {
 		wasStarting := c.hostOf(g).n == n && (g.lostWithHost || g.hasCrashed)
 		wasStarted := g.restartedAt != 0 && failedAt-g.restartedAt < probation+time.Minute
-		if g != victim && (c.hostOf(g).n == n || g.runsOn(n)) && (wasStarting || wasStarted) {
+		mayBeThere := slices.Contains(c.possibleHostsOf(g), c.hosts[n.id]) || g.runsOn(n)
+		if g != victim && mayBeThere && (wasStarting || wasStarted) {
 			g.mayBeSuspectUntil = c.w.now + suspicionTime + longestSilence
 		}
 	}
