@@ -15,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -104,7 +105,7 @@ func (s *Server) withFacts(ctx context.Context, state *core.State, i core.Interv
 		i.Impact = new(s.ImpactOf(ctx, *state, i.Machine))
 		return i
 	}
-	stake, err := readStake(ctx, cloud, state, i.Machine)
+	stake, err := readStake(ctx, cloud, state, i.Service, i.Machine)
 	var traced []tracedVM
 	if err == nil {
 		i.NoGain = !stake.mayMove
@@ -125,12 +126,12 @@ func (s *Server) withFacts(ctx context.Context, state *core.State, i core.Interv
 type stake struct {
 	images      []string // writable disks on Ceph
 	outsideCeph []protection.VM
-	// mayMove means that the machine has a VM, and that another host is in use. The restart has also checked its own placement,
+	// mayMove means that the machine has or holds up a VM, and that another host is in use. The restart has also checked its own placement,
 	// while the hook leaves that to OpenNebula's scheduler.
 	mayMove bool
 }
 
-func readStake(ctx context.Context, cloud restart.Reader, state *core.State, machine core.NodeName) (stake, error) {
+func readStake(ctx context.Context, cloud restart.Reader, state *core.State, service core.ServiceName, machine core.NodeName) (stake, error) {
 	ctx, cancel := clock.WithTimeout(ctx, impactTimeout)
 	defer cancel()
 	hosts, err := cloud.Offers(ctx)
@@ -172,5 +173,33 @@ func readStake(ctx context.Context, cloud restart.Reader, state *core.State, mac
 			found.outsideCeph = append(found.outsideCeph, listed)
 		}
 	}
-	return found, nil
+	heldUp, err := readHeldUpVMs(ctx, cloud, vms, opennebula.WaitingForOperator(state, service), own)
+	for _, vm := range heldUp {
+		found.mayMove = hasOtherHost
+		found.images = append(found.images, vm.Details.Needs.WritableImages()...)
+		if needsTraces(state, vm) {
+			found.outsideCeph = append(found.outsideCeph, vm)
+		}
+	}
+	return found, err
+}
+
+// readHeldUpVMs returns those of the waiting VMs that may run on some hosts since a failed migration. OpenNebula does not count
+// them there.
+func readHeldUpVMs(ctx context.Context, cloud restart.Reader, all []oned.VM, waiting, hosts []int) ([]protection.VM, error) {
+	isThere := func(possible vmstate.PossibleCopy) bool { return slices.Contains(hosts, possible.HostID) }
+	var heldUp []protection.VM
+	for _, vm := range all {
+		if _, isWaiting := slices.BinarySearch(waiting, vm.ID); !isWaiting {
+			continue
+		}
+		details, err := cloud.Details(ctx, vm.ID)
+		if err != nil {
+			return nil, fmt.Errorf("read VM %d: %w", vm.ID, err)
+		}
+		if slices.ContainsFunc(vmstate.PossibleCopies(details), isThere) {
+			heldUp = append(heldUp, protection.VM{VM: vm, Details: &details})
+		}
+	}
+	return heldUp, nil
 }

@@ -73,14 +73,14 @@ func (t *fenceTry) isOpen() bool {
 }
 
 // updateSilent handles a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
-func (f *fenceRequester) updateSilent(ctx context.Context, state *core.State, s *decide.Inventory, l *loss) pace {
+func (f *fenceRequester) updateSilent(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, p decide.Plan) pace {
 	l.Pending = s.ActiveOn(l.host)
 	switch l.machine.State {
 	case hoststate.Up, hoststate.Off: // it sends heartbeats again, or its proof is older than the setup or the state of the volume
 		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.Down}, l.Told.At != 0 && l.machine.State == hoststate.Up
 		return paceNone
 	case hoststate.Silent:
-		f.fenceIfDue(ctx, state, s, l)
+		f.fenceIfDue(ctx, state, s, l, p)
 	case hoststate.Unknown:
 		isSlow := s.At.Sub(l.machine.Down) >= bootTime
 		if isSlow && len(l.Pending) > 0 && isSwitchedOnAgain(state, l.machine) {
@@ -93,8 +93,8 @@ func (f *fenceRequester) updateSilent(ctx context.Context, state *core.State, s 
 
 // updateSilentAgain handles a machine that is silent before its last loss is closed. VMs may have started there since that
 // loss, and the status has to name them if no fence follows.
-func (f *fenceRequester) updateSilentAgain(ctx context.Context, state *core.State, s *decide.Inventory, l *loss) {
-	f.fenceIfDue(ctx, state, s, l)
+func (f *fenceRequester) updateSilentAgain(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, p decide.Plan) {
+	f.fenceIfDue(ctx, state, s, l, p)
 	l.addUnreachableVMs(s)
 }
 
@@ -112,18 +112,22 @@ func (l *loss) addUnreachableVMs(s *decide.Inventory) {
 
 // fenceIfDue requests the fence of a silent machine, or records why it does not. core and the front-end's checks may still
 // refuse the request. A host whose BMC reports off is fenced immediately, because that only commits the proof.
-func (f *fenceRequester) fenceIfDue(ctx context.Context, state *core.State, s *decide.Inventory, l *loss) {
+func (f *fenceRequester) fenceIfDue(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, p decide.Plan) {
 	m, after := l.machine, state.GuestsAfter(f.Service)
 	noStorageFence, isPending := f.storageObstacle(state, m.Name)
 	deviceResponds := m.BMC.On || noStorageFence.Kind == opennebula.FenceDeviceResponds
 	storageVerdict := f.verdict(state, f.intervention(core.StorageFenceForVMs, l))
+	if l.host == nil {
+		return
+	}
+	vms := slices.Concat(s.ActiveOn(l.host), s.DueOn(l.host), p.HeldUpBy(l.host))
 	switch {
-	case l.host == nil || (m.BMC.Off && m.IsNode): // the leader commits the proof of a node
+	case m.BMC.Off && m.IsNode: // the leader commits the proof of a node
 	case m.BMC.Off:
 		l.Obstacle = f.requestFence(ctx, l)
-	case m.Silent < after || len(s.ActiveOn(l.host))+len(s.DueOn(l.host)) == 0:
+	case m.Silent < after || len(vms) == 0:
 	case deviceResponds:
-		f.powerOffIfAllowed(ctx, state, s, l, slices.Concat(s.ActiveOn(l.host), s.DueOn(l.host)))
+		f.powerOffIfAllowed(ctx, state, s, l, vms)
 	case f.lacksDevice(state, m) && storageVerdict.Waits():
 		l.withhold(state, storageVerdict)
 	case !isPending:

@@ -70,7 +70,7 @@ func (r *recorder) update(ctx context.Context, state *core.State, s *decide.Inve
 	case l.host == nil && !isOnlySilent:
 		next = max(next, updateWithoutHost(s, l))
 	case l.Down == 0:
-		next = max(next, r.fencer.updateSilent(ctx, state, s, l))
+		next = max(next, r.fencer.updateSilent(ctx, state, s, l, p))
 	default:
 		next = r.updateProven(ctx, state, s, l, p)
 	}
@@ -131,7 +131,7 @@ func (r *recorder) updateProven(ctx context.Context, state *core.State, s *decid
 		}
 	}
 	if l.machine.State == hoststate.Silent {
-		r.fencer.updateSilentAgain(ctx, state, s, l)
+		r.fencer.updateSilentAgain(ctx, state, s, l, p)
 	}
 	if l.machine.IsCutOff() {
 		r.fencer.fenceCutOffHost(ctx, state, s, l)

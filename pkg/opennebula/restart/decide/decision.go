@@ -29,6 +29,8 @@ type Decision struct {
 	Kind     opennebula.ReasonKind // of the reason, for the forecast. It may be empty
 	// NeedsRequest means that `keepone vm start` ends the wait.
 	NeedsRequest bool
+	// needsProofOf is the name of a silent host that may run the VM, although OpenNebula lists it on another one.
+	needsProofOf string
 	// KeepsFailing means that the VM's starts have failed so often that the status names it, also during an attempt.
 	KeepsFailing bool
 
@@ -74,6 +76,17 @@ func WaitFor(what opennebula.WaitsFor, format string, args ...any) Decision {
 func (d Decision) because(kind opennebula.ReasonKind) Decision {
 	d.Kind = kind
 	return d
+}
+
+// HeldUpBy returns the VMs of other hosts that wait for a proof about a silent host.
+func (p Plan) HeldUpBy(h *Host) []int {
+	var vms []int
+	for vm, d := range p {
+		if d.needsProofOf == h.Name {
+			vms = append(vms, vm)
+		}
+	}
+	return opennebula.SortedSet(vms)
 }
 
 // IsBusy reports whether a command or a driver is about to change the VM.

@@ -135,7 +135,9 @@ func (c vmCase) waitForOtherHosts() (Decision, bool) {
 		case h.removed, h.IsOff(), wasDownSince, c.hasConfirmedAbsence(h):
 			continue
 		case !h.IsUp():
-			return WaitFor(opennebula.ForOperator, "since a migration it may run on %s, which sends no heartbeats and is not proven off", h.Name), true
+			d := WaitFor(opennebula.ForOperator, "since a migration it may run on %s, which sends no heartbeats and is not proven off", h.Name)
+			d.needsProofOf = h.Name
+			return d, true
 		case !c.Asked:
 			return Decision{NeedsHosts: true}, true
 		case h.Domains == nil:
