@@ -35,6 +35,7 @@ func Cases() []lab.Case {
 		cloud.Setup{Real: true}.Case("guests/order", vmsStartInOrder),
 		cloud.Setup{Real: true}.Case("guests/moves-wait", movesWaitForOperations),
 		nfsCase(),
+		nfsDayCase(),
 		cloud.Setup{Edits: []harness.Edit{withFourStartsPerHost}}.Case("guests/hundred", hundredVMs),
 		cloud.Setup{}.Case("guests/placement", placementOfVMs),
 		cloud.Setup{}.Case("guests/states", vmsInEachState),

@@ -26,17 +26,21 @@ type nfsCloud struct {
 const nestedBootLimit = 10 * time.Minute
 
 func nfsCase() lab.Case {
+	return nfsCaseOf("vm/guests-nfs", 15*time.Minute, func(ctx context.Context, s *nfsCloud) error { return s.loseHost(ctx) })
+}
+
+func nfsCaseOf(name string, takes time.Duration, run func(context.Context, *nfsCloud) error) lab.Case {
 	return lab.Case{
-		Name: "vm/guests-nfs", Nodes: 4, Machines: true, Limit: 45 * time.Minute, Takes: 15 * time.Minute,
+		Name: name, Nodes: 4, Machines: true, Limit: 3 * takes, Takes: takes,
 		Prepare: func(ctx context.Context, _ *lab.Host, work string) error { return lab.PrepareVMs(ctx, work) },
 		Run: func(ctx context.Context, t *lab.T) error {
 			c := &harness.Cluster{Lab: t.Lab, Hosts: 1}
 			s := &nfsCloud{Cloud: cloud.Cloud{Cluster: c}, server: t.Node(4)}
-			return machines.WithJournals(ctx, c, "guests-nfs", func(ctx context.Context, _ *harness.Cluster) error {
+			return machines.WithJournals(ctx, c, filepath.Base(name), func(ctx context.Context, _ *harness.Cluster) error {
 				if err := s.form(ctx); err != nil {
 					return err
 				}
-				return s.loseHost(ctx)
+				return run(ctx, s)
 			})
 		},
 	}
@@ -125,6 +129,14 @@ func (s *nfsCloud) awaitVM(ctx context.Context, lost, script string) (out string
 	return out, err
 }
 
+// awaitOutput waits until a command of keepone prints some words.
+func (s *nfsCloud) awaitOutput(ctx context.Context, on *lab.Node, command, want string) error {
+	return harness.Await(ctx, machines.FormLimit, "the output of keepone "+command, func() error {
+		out, _ := s.Keepone(ctx, on, strings.Fields(command)...) // with a problem the exit code is 1
+		return harness.Contains(command, strings.Join(strings.Fields(out), " "), []string{want})
+	})
+}
+
 // loseHost cuts the power of a host whose qemu has a lock on the NFS server.
 func (s *nfsCloud) loseHost(ctx context.Context) error {
 	const write = "echo durable | dd of=/dev/vdc conv=fsync 2>/dev/null && echo written"
@@ -140,18 +152,12 @@ func (s *nfsCloud) loseHost(ctx context.Context) error {
 		out, err := s.awaitVM(ctx, lost, script)
 		return errors.Join(err, harness.Contains("the guest", out, []string{want}))
 	}
-	shows := func(command string, want string) error {
-		return harness.Await(ctx, machines.FormLimit, "the output of keepone "+command, func() error {
-			out, _ := s.Keepone(ctx, holder, strings.Fields(command)...) // with a problem the exit code is 1
-			return harness.Contains(command, strings.Join(strings.Fields(out), " "), []string{want})
-		})
-	}
 	return harness.InTurn(
 		func() error { return prints("", write, "written") },
-		func() error { return shows("vm list", "bmc-only: outside-ceph") },
+		func() error { return s.awaitOutput(ctx, holder, "vm list", "bmc-only: outside-ceph") },
 		func() error { return n.PowerCut(ctx) },
 		func() error { return prints(n.Name, "head -c 7 /dev/vdc", "durable") },
-		func() error { return shows("history", "1 VM of "+n.Name+" runs again") },
+		func() error { return s.awaitOutput(ctx, holder, "history", "1 VM of "+n.Name+" runs again") },
 		func() error {
 			copies := 0
 			for _, other := range s.Others(n) {

@@ -24,7 +24,8 @@ type dayVM struct {
 // DayRecovery is how long Ceph and the front-end may need to respond again.
 const DayRecovery = 3 * time.Minute
 
-func vmProcess(ctx context.Context, n *lab.Node, id int) string {
+// VMProcess identifies the qemu of a VM on a node. It returns "" if there is none.
+func VMProcess(ctx context.Context, n *lab.Node, id int) string {
 	return identifyProcess(ctx, n, fmt.Sprintf("^[^ ]*qemu.* guest=one-%d,", id))
 }
 
@@ -61,7 +62,7 @@ func (s *Estate) Endure(ctx context.Context, d Disturbance) (Harm, error) {
 	})
 	client.Stop()
 	for n, vm := range site.vms {
-		if vmProcess(ctx, n, vm.id) != vm.process {
+		if VMProcess(ctx, n, vm.id) != vm.process {
 			h.VMs++
 			continue
 		}
@@ -72,15 +73,26 @@ func (s *Estate) Endure(ctx context.Context, d Disturbance) (Harm, error) {
 	return h, errors.Join(err, errVerify, harness.NothingLost(verdict), s.NothingBroken(ctx))
 }
 
+// OnlyOnAShare is the template of a VM whose only disk is a file on the shared datastore.
+const OnlyOnAShare = "LAB_NFS = yes\nLAB_DISKS = 0\n"
+
+// MountSharedDatastore gives the nodes the folder with the disk files of VMs under OpenNebula's path.
+func MountSharedDatastore(ctx context.Context, nodes []*lab.Node) error {
+	const mount = "mkdir -p %[1]s/guests/%[2]d /var/lib/one/datastores/%[2]d && mount --bind %[1]s/guests/%[2]d /var/lib/one/datastores/%[2]d"
+	return harness.Each(nodes, func(n *lab.Node) error {
+		_, err := harness.Sh(ctx, n, fmt.Sprintf(mount, lab.SharedFolder, standInDatastore))
+		return err
+	})
+}
+
 // WithVMsOnAShare returns a case that first gives each node a VM without a disk on Ceph. Its disk is a file that all nodes see.
 func WithVMsOnAShare(run func(context.Context, *Estate) error) func(context.Context, *Estate) error {
 	return func(ctx context.Context, s *Estate) error {
-		const mountDatastore = "mkdir -p %[1]s/guests/%[2]d /var/lib/one/datastores/%[2]d && mount --bind %[1]s/guests/%[2]d /var/lib/one/datastores/%[2]d"
+		if err := MountSharedDatastore(ctx, s.Nodes()); err != nil {
+			return err
+		}
 		for _, n := range s.Nodes() {
-			if _, err := harness.Sh(ctx, n, fmt.Sprintf(mountDatastore, lab.SharedFolder, standInDatastore)); err != nil {
-				return err
-			}
-			if _, err := s.Create(ctx, n, "LAB_NFS = yes\nLAB_DISKS = 0"); err != nil {
+			if _, err := s.Create(ctx, n, OnlyOnAShare); err != nil {
 				return err
 			}
 		}
@@ -93,7 +105,7 @@ func (s *Estate) withVMOnEachNode(ctx context.Context) (dayEstate, error) {
 	site := dayEstate{s, map[*lab.Node]dayVM{}}
 	find := func(n *lab.Node) bool {
 		for _, id := range s.All {
-			if process := vmProcess(ctx, n, id); process != "" {
+			if process := VMProcess(ctx, n, id); process != "" {
 				site.vms[n] = dayVM{id, process}
 				return true
 			}
@@ -122,7 +134,7 @@ func (s dayEstate) ShutDown(ctx context.Context, n *lab.Node) error {
 		func() error { return harness.Pass(ctx, vmShutdownTime) },
 		func() error { return s.KeepsWriting(ctx, vm.id) },
 		func() error {
-			if vmProcess(ctx, n, vm.id) == vm.process {
+			if VMProcess(ctx, n, vm.id) == vm.process {
 				delete(s.vms, n)
 			}
 			_, err := n.Exec(ctx, "virsh", "--connect", "qemu:///system", "destroy", fmt.Sprint("one-", vm.id)) // it ignores ACPI

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,11 +12,13 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-var Disturbances = []Disturbance{
+var Disturbances = append(slices.Clip(NetworkDisturbances), Disturbance{"reboot", nodeReboots})
+
+// NetworkDisturbances leave every machine running. The first one comes before the others, after which keepone is more patient.
+var NetworkDisturbances = []Disturbance{
+	{"management-lost", managementIsLost},
 	{"switch-away", switchIsAway},
 	{"late-port", portOpensLate},
-	{"management-lost", managementIsLost},
-	{"reboot", nodeReboots},
 }
 
 // DaySite is a cluster of keepone or of the stock stack.
@@ -36,7 +39,13 @@ const (
 // BlockPorts blocks the ports of a node and of its BMC for some time.
 func BlockPorts(ctx context.Context, n *lab.Node, d time.Duration) error {
 	n.BMC().StopAnswering()
-	return errors.Join(n.Isolate(ctx, lab.AllLinks, lab.BothWays), harness.Pass(ctx, d), n.Heal(ctx), n.BMC().Heal(ctx))
+	return errors.Join(n.Isolate(ctx, lab.AllLinks, lab.BothWays), passOn(ctx, n, d), n.Heal(ctx), n.BMC().Heal(ctx))
+}
+
+// passOn waits until a node's clock has advanced by d.
+func passOn(ctx context.Context, n *lab.Node, d time.Duration) error {
+	slowdown, _ := n.Clock()
+	return harness.Pass(ctx, d*time.Duration(slowdown))
 }
 
 func switchIsAway(ctx context.Context, s DaySite, _ *lab.Node) error {
@@ -61,7 +70,7 @@ func managementIsLost(ctx context.Context, _ DaySite, victim *lab.Node) error {
 			return err
 		}
 	}
-	return errors.Join(harness.Pass(ctx, longSilence), victim.Heal(ctx))
+	return errors.Join(passOn(ctx, victim, longSilence), victim.Heal(ctx))
 }
 
 // nodeReboots without a drain. While its firmware runs, it is silent and its BMC reports "on".
