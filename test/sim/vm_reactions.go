@@ -149,7 +149,7 @@ func (c *cloud) noteFailureOn(n *node, victim *simVM) {
 	// After a false report of "off", keepone takes each VM that runs there for restarted.
 	wasBelied := n.beliedAt != 0 && failedAt-n.beliedAt < probation+time.Minute
 	for _, g := range c.vms {
-		wasStarting := c.hostOf(g).n == n && (g.lostWithHost || g.hasCrashed)
+		wasStarting := c.hostOf(g).n == n && (g.lostWithHost || g.hasCrashed || g.byHand == afterLie)
 		wasStarted := g.restartedAt != 0 && failedAt-g.restartedAt < probation+time.Minute
 		mayBeThere := slices.Contains(c.possibleHostsOf(g), c.hosts[n.id]) || g.runsOn(n)
 		if g != victim && mayBeThere && (wasStarting || wasStarted || wasBelied) {
