@@ -74,7 +74,7 @@ func (t *fenceTry) isOpen() bool {
 
 // updateSilent handles a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
 func (f *fenceRequester) updateSilent(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, p decide.Plan) pace {
-	l.Pending = s.ActiveOn(l.host)
+	l.Pending = s.MeantToRunOn(l.host, l.Times.Heard)
 	switch l.machine.State {
 	case hoststate.Up, hoststate.Off: // it sends heartbeats again, or its proof is older than the setup or the state of the volume
 		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.Down}, l.Told.At != 0 && l.machine.State == hoststate.Up
@@ -120,7 +120,7 @@ func (f *fenceRequester) fenceIfDue(ctx context.Context, state *core.State, s *d
 	if l.host == nil {
 		return
 	}
-	vms := slices.Concat(s.ActiveOn(l.host), s.DueOn(l.host), p.HeldUpBy(l.host))
+	vms := slices.Concat(s.MeantToRunOn(l.host, l.Times.Heard), s.DueOn(l.host), p.HeldUpBy(l.host))
 	switch {
 	case m.BMC.Off && m.IsNode: // the leader commits the proof of a node
 	case m.BMC.Off:

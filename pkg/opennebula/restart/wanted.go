@@ -123,18 +123,19 @@ func wantedByLosses(s *decide.Inventory, losses []*loss) map[int]decide.Wanted {
 func (l *loss) concerns(vm oned.VM) bool {
 	// The short form does not name the source of a migration.
 	isMigrating := vmstate.OfListed(vm).Phase == vmstate.Migrating
+	isOffThere := l.host != nil && vm.HostID == l.host.ID && vm.State == oned.StatePoweroff
+	mayHaveFailedToResume := isOffThere && vm.Action == decide.NoAction
 	switch {
 	case slices.Contains(l.trackedVMs(), vm.ID):
 		return true
-	case isMigrating && l.machine.State == hoststate.Silent:
+	case (isMigrating || mayHaveFailedToResume) && l.machine.State == hoststate.Silent:
 		return true
 	case !l.isProven(), l.isOutdated:
 		return false
 	case vm.State == oned.StateActive:
 		return vm.HostID == l.host.ID || isMigrating
 	}
-	mayBeHit := vm.Action == oned.ActionMonitor || (vm.Action == decide.NoAction && decide.HadStorageFence(l.machine, l.Times.Heard))
-	return vm.HostID == l.host.ID && vm.State == oned.StatePoweroff && mayBeHit
+	return mayHaveFailedToResume || (isOffThere && vm.Action == oned.ActionMonitor)
 }
 
 // addHitVMs adds the VMs that the loss has hit to Pending. It returns them, and those that are known to stay off instead.

@@ -148,6 +148,7 @@ func TestEarlierHostHasToBeRuledOut(t *testing.T) {
 	moves, retry := Decision{Moves: true, Command: vmstate.Migrate}, Decision{Command: vmstate.Retry}
 	silent := withPower(n3, hoststate.Silent)
 	unheard := WaitFor(opennebula.ForOperator, "n3, which sends no heartbeats and is not proven off")
+	unheard.needsProofOf = "n3"
 	checkDecisions(t, map[string]decisionCase{
 		"the target lacks it":           {"UNKNOWN", on(n1, n3, n1), given(failedMove), moves},
 		"the target is off":             {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, hoststate.Off)), moves},

@@ -7,7 +7,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -23,9 +22,8 @@ func (s *Inventory) IsHit(vm int, d oned.Details, lost *Host, heard core.Time) b
 		placement = vmstate.Previous(d)
 	case placement.HostID != lost.ID, phase == vmstate.Resting:
 		return false
-	case phase == vmstate.PoweredOff && HadStorageFence(lost.Machine, heard) && hasFailedToResume(d):
-		wasInFlight := placement.Run.After(s.EarliestWall(heard).Add(-resumeTime)) && placement.Run.Before(down)
-		return wasInFlight && placement.Run.After(s.Turned)
+	case phase == vmstate.PoweredOff && hasFailedToResume(d):
+		return s.wasResumedDuringLoss(d, heard) && placement.Run.Before(down)
 	case phase == vmstate.PoweredOff:
 		// An earlier state of the database says nothing about a later loss.
 		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.EarliestWall(heard), down) && placement.RunEnd.After(s.Turned)
@@ -37,19 +35,33 @@ func (s *Inventory) IsHit(vm int, d oned.Details, lost *Host, heard core.Time) b
 	return lost.lacks(vm) && vmstate.RunsSince(d, placement).Before(down)
 }
 
-// HadStorageFence reports whether a machine was cut off from Ceph during a loss. heard is its last heartbeat before it.
-func HadStorageFence(m hoststate.Machine, heard core.Time) bool {
-	return m.Proof == core.ProofStorage || m.WasCutOffAfter(heard)
+// MeantToRunOn returns the VMs that a silent host has taken with it if it is lost: the active ones, and those whose start has
+// failed since its last heartbeat.
+func (s *Inventory) MeantToRunOn(silent *Host, heard core.Time) []int {
+	vms := s.ActiveOn(silent)
+	for vm, d := range s.Details {
+		isOffThere := silent != nil && d.State == oned.StatePoweroff && d.Last().HostID == silent.ID
+		if isOffThere && hasFailedToResume(d) && s.wasResumedDuringLoss(s.WithoutFutureTimes(d), heard) {
+			vms = append(vms, vm)
+		}
+	}
+	slices.Sort(vms)
+	return vms
 }
 
-// resumeTime is how long before a host's last heartbeat a start may have begun that its storage fence has broken.
+// resumeTime is how long before a host's last heartbeat a start may have begun that the loss has broken.
 const resumeTime = 30 * time.Second
+
+func (s *Inventory) wasResumedDuringLoss(d oned.Details, heard core.Time) bool {
+	began := d.Last().Run
+	return began.After(s.EarliestWall(heard).Add(-resumeTime)) && began.After(s.Turned)
+}
 
 // NoAction is the action of a placement that no operation has closed.
 const NoAction oned.Action = 0
 
 // hasFailedToResume reports whether a VM is powered off because its start has failed, which OpenNebula does not record as an
-// action. A start fails if it continues on a host that is back and still cut off.
+// action. A start fails if its host is silent for long enough, or if it continues on a host that is back and still cut off.
 func hasFailedToResume(d oned.Details) bool {
 	// After any other action, the last placement may belong to an operation on a VM that is off.
 	beforeStart := []oned.Action{NoAction, oned.ActionPoweroff, oned.ActionPoweroffHard, oned.ActionMonitor}
