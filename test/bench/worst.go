@@ -17,8 +17,9 @@ func init() {
 	onDisk.CephOnDisk = true
 	for _, b := range []benchCase{
 		{
-			name: "guests-worst", opts: onDisk, mark: mark{Median: 15, Max: 30}, system: &harness.System{MariaDB: true, Fast: true}, edit: harness.ProbesByDefault,
-			run: worstLoss, note: "until the last of 20 VMs runs, with BlueStore on the machine's disk",
+			name: "guests-worst", opts: onDisk, mark: mark{Median: 15, Max: 30}, edit: harness.ProbesByDefault,
+			system: &harness.System{MariaDB: true, Fast: true, ReachesHosts: true},
+			run:    worstLoss, note: "until the last of 20 VMs runs, with BlueStore on the machine's disk",
 			views: []view{
 				{name: "guests-worst-front-end", phase: "front-end", stockOf: "opennebula-bluestore"},
 				{name: "guests-worst-first", phase: "first"},

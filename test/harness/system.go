@@ -41,6 +41,8 @@ func PrepareSystem(ctx context.Context, host *lab.Host, work string) error {
 type System struct {
 	MariaDB bool // the front-end uses it, and not SQLite
 	Fast    bool // it has the files of `keepone opennebula setup` from the beginning
+	// ReachesHosts replaces its logins to KVM hosts by those of the small container, because the lab's hosts have no sshd.
+	ReachesHosts bool
 }
 
 // Use is the edit for a cluster with this container. A system gets the default limits of a start
@@ -65,6 +67,7 @@ func (s *System) Payload(l *lab.Lab) (p lab.Payload, size int, err error) {
 	if s == nil {
 		return p, 256, nil
 	}
+	p.ReachesHosts = s.ReachesHosts
 	if p.System, err = os.Readlink(filepath.Join(l.Work, SystemLink)); err != nil {
 		return p, 0, fmt.Errorf("find the Debian system: %w", err)
 	}

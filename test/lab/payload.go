@@ -28,8 +28,10 @@ type Payload struct {
 	// System is a folder from DebianSystem. With it the container has systemd, and the front-end
 	// starts as slowly as oned. Without it the container has busybox, and the front-end starts at once.
 	System  string
-	MariaDB bool              // with System: it has the records, instead of SQLite
-	Files   map[string][]byte // more files, by their path in the container
+	MariaDB bool // with System: it has the records, instead of SQLite
+	// ReachesHosts gives System the stand-in's runuser.
+	ReachesHosts bool
+	Files        map[string][]byte // more files, by their path in the container
 
 	onMachines bool // the container gets the configuration that keepone writes
 }

@@ -66,6 +66,9 @@ func (p Payload) writeSystem(t *tarWriter, name string) {
 	t.file("rootfs/usr/lib/systemd/system/opennebula-flow.service", "[Service]\nExecStart=/bin/sleep infinity\n", 0o644)
 	t.link("rootfs/etc/systemd/system/multi-user.target.wants/opennebula-flow.service", "/usr/lib/systemd/system/opennebula-flow.service")
 	t.link("rootfs/usr/bin/oned", FrontendProgram)
+	if p.ReachesHosts {
+		t.link("rootfs/usr/local/sbin/runuser", "/usr/bin/"+FrontendProgram)
+	}
 	for _, dir := range []string{"rootfs/var/lib/one", "rootfs/var/lib/one/.one"} {
 		t.header(&tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755, Uid: oneadmin, Gid: oneadmin})
 	}
