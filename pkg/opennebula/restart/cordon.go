@@ -28,9 +28,8 @@ type cordons struct {
 	plansAt time.Time
 }
 
-// cordon disables the hosts of silent machines, and deletes the plans that involve a machine that is away. It does not call
-// OpenNebula while all machines are up. sweep enables a host again, unless it becomes a loss.
-func (k *hostKeeper) cordon(ctx context.Context, state *core.State, machines []hoststate.Machine) error {
+// watchSilences forgets the machines that are heard again, and reports whether cordon is due. It never is while all machines are up.
+func (k *hostKeeper) watchSilences(ctx context.Context, machines []hoststate.Machine) bool {
 	isSilent := map[core.NodeName]bool{}
 	isAnyAway, isAnyNew := false, false
 	for _, m := range machines {
@@ -42,17 +41,35 @@ func (k *hostKeeper) cordon(ctx context.Context, state *core.State, machines []h
 		k.swept = k.swept && isSilent[name]
 		return !isSilent[name]
 	})
-	if !isAnyNew && (!isAnyAway || clock.Since(ctx, k.cordons.plansAt) < plansEvery) {
-		return nil
+	return isAnyNew || (isAnyAway && clock.Since(ctx, k.cordons.plansAt) >= plansEvery)
+}
+
+// cordonIfDue logs a failure, because the restart of VMs matters more. hosts is nil if the pass has not read them. Reading them
+// takes long in a large cloud.
+func (k *hostKeeper) cordonIfDue(ctx context.Context, w *work, hosts []*decide.Host) {
+	if !w.isCordonDue {
+		return
 	}
 	k.cordons.plansAt = clock.Now(ctx)
-	offers, err := k.Cloud.Offers(ctx)
-	if err != nil {
-		return err
+	var err error
+	if hosts == nil {
+		var offers []oned.Offer
+		offers, err = k.Cloud.Offers(ctx)
+		hosts = matchHosts(&w.state, offers, w.machines)
 	}
-	hosts := matchHosts(state, offers, machines)
+	if err == nil {
+		err = k.cordon(ctx, w.machines, hosts)
+	}
+	if err != nil {
+		k.Log.Debug("OpenNebula may still send VMs to a silent host", "service", string(k.Service), "err", err)
+	}
+}
+
+// cordon disables the hosts of silent machines, and deletes the plans that involve a machine that is away. sweep enables a host
+// again, unless it becomes a loss.
+func (k *hostKeeper) cordon(ctx context.Context, machines []hoststate.Machine, hosts []*decide.Host) error {
 	for _, h := range hosts {
-		isNewlySilent := isSilent[h.Machine.Name] && !k.cordons.done[h.Machine.Name]
+		isNewlySilent := h.Machine.State == hoststate.Silent && !k.cordons.done[h.Machine.Name]
 		if isNewlySilent && h.HasLibvirt() && h.State != oned.HostOffline {
 			k.cordons.done[h.Machine.Name] = false // it may get its mark, although the next call fails
 			if err := k.disableHost(ctx, h, "disabled a silent host in OpenNebula"); err != nil {
@@ -60,9 +77,9 @@ func (k *hostKeeper) cordon(ctx context.Context, state *core.State, machines []h
 			}
 		}
 	}
-	for name, silent := range isSilent {
-		if silent {
-			k.cordons.done[name] = true
+	for _, m := range machines {
+		if m.State == hoststate.Silent {
+			k.cordons.done[m.Name] = true
 		}
 	}
 	return k.deletePlans(ctx, hosts)

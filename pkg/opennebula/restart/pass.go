@@ -40,6 +40,8 @@ type work struct {
 	crashes  decide.CrashSet
 	requests map[int]opennebula.StartRequest
 	next     pace // for the machines that are no losses yet
+
+	isCordonDue bool
 }
 
 // decisions is the result of decide.Next with its list.
@@ -56,6 +58,7 @@ func (r *Restarter) handleWork(ctx context.Context) (pace, error) {
 		return paceWatch, err
 	}
 	if r.isIdle(w) {
+		r.hosts.cordonIfDue(ctx, w, nil)
 		clear(r.vms)
 		r.sender.puts.keepOnly(r.vms)
 		r.reader.selection = selection{}
@@ -65,6 +68,7 @@ func (r *Restarter) handleWork(ctx context.Context) (pace, error) {
 	if err != nil {
 		return paceWatch, err
 	}
+	r.hosts.cordonIfDue(ctx, w, s.Hosts)
 	if err := errors.Join(r.hosts.disable(ctx, w.losses), r.hosts.sweep(ctx, &w.state, s, w.losses)); err != nil {
 		return paceWatch, err
 	}
@@ -88,7 +92,7 @@ func (r *Restarter) handleWork(ctx context.Context) (pace, error) {
 	return r.reader.planNextReading(s, d.plan, max(w.next, next, forRequests)), errors.Join(err, notStored)
 }
 
-// findWork classifies the machines, and reads the rows. It calls OpenNebula only while a machine is away.
+// findWork classifies the machines, and reads the rows. It does not call OpenNebula.
 func (r *Restarter) findWork(ctx context.Context) (*work, error) {
 	view, err := r.Cluster.LeaderView(ctx) // I3: only a leader knows whether a machine sends heartbeats again
 	if err != nil {
@@ -103,9 +107,7 @@ func (r *Restarter) findWork(ctx context.Context) (*work, error) {
 			return nil, err
 		}
 		r.fencer.prepareFences(ctx, &w.state, w.machines)
-		if err := r.hosts.cordon(ctx, &w.state, w.machines); err != nil { // the restart of VMs matters more
-			r.Log.Debug("OpenNebula may still send VMs to a silent host", "service", string(r.Service), "err", err)
-		}
+		w.isCordonDue = r.hosts.watchSilences(ctx, w.machines)
 		w.losses, w.next = r.rows.losses(&w.state, w.machines)
 		w.requests = opennebula.OpenStartRequests(&w.state, r.Service, r.Cluster.Now())
 	}
