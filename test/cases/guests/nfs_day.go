@@ -20,7 +20,7 @@ type nfsDay struct {
 }
 
 func nfsDayCase() lab.Case {
-	return nfsCaseOf("vm/day-nfs", 20*time.Minute, func(ctx context.Context, s *nfsCloud) error {
+	return nfsCaseOf("vm/day-nfs", 16*time.Minute, func(ctx context.Context, s *nfsCloud) error {
 		holder, _, err := s.Holder(ctx, s.AnyUp())
 		if err != nil {
 			return err
