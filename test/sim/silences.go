@@ -17,6 +17,8 @@ const (
 	rebootWait       = 15 * time.Minute
 	// silentTogether is the manual's 10 seconds, plus a heartbeat of each machine and one step of watchSilences.
 	silentTogether = 13 * time.Second
+	// firstHeartbeat is how long a daemon has to run until it has certainly heard a machine.
+	firstHeartbeat = 5 * time.Second
 )
 
 // silence is a period in which some node that could lead has missed the heartbeats of a machine.
@@ -85,7 +87,7 @@ func (c *cloud) longWaitEnds(h *cloudHost) time.Duration {
 		return 0
 	}
 	var ends time.Duration
-	if c.fellSilentWithAnother(h) || c.w.raft.leader.daemon.startedAt > own.began-silentTogether {
+	if c.fellSilentWithAnother(h) || c.w.raft.leader.daemon.startedAt > own.began-firstHeartbeat {
 		ends = own.began + networkFaultWait
 	}
 	// A leader whose own node was unreachable can't tell that from a loss of the quorum.
