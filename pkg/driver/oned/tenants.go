@@ -37,6 +37,16 @@ func tenantOf(user, group int) int {
 	return group
 }
 
+// HasTenants reports whether one of some VMs belongs to a tenant. Only then are the groups needed.
+func HasTenants(vms map[int]Details) bool {
+	for _, d := range vms {
+		if d.Tenant != NoTenant {
+			return true
+		}
+	}
+	return false
+}
+
 // Rank returns the priority that the VM has in the whole cloud. A tenant's own priorities count only among its VMs.
 func (d Details) Rank(tenants map[int]Tenant) int {
 	if d.Tenant == NoTenant {

@@ -147,7 +147,11 @@ func (c vmCase) afterReboot() []Finding {
 	case c.host.State != oned.HostMonitored:
 		return c.wait("it ran until its host rebooted. OpenNebula does not monitor the host yet")
 	}
-	return c.orderUnlessElsewhere(orders[c.state.HostUp], "it ran until its host rebooted")
+	found := c.orderUnlessElsewhere(orders[c.state.HostUp], "it ran until its host rebooted")
+	for i := range found {
+		found[i].isForReboot = true
+	}
+	return found
 }
 
 // mayHaveRunSinceReboot reports whether OpenNebula has noticed the VM's end too late for its host's reboot to be the cause.

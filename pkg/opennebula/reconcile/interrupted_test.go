@@ -117,6 +117,43 @@ func TestRepairMovesOnlyWhatTheRestartWouldMove(t *testing.T) {
 	}
 }
 
+// The restart has dealt with a reboot of n2, which now lists a VM in POWEROFF.
+func TestOnlyResumesForAHandledRebootAreDropped(t *testing.T) {
+	ranUntilReboot := func(_ *Comparison, d *oned.Details) {
+		d.Placements[0].Run, d.Placements[0].RunEnd, d.Placements[0].Action = at(-time.Hour), at(-18*time.Minute), oned.ActionMonitor
+	}
+	movedByRepair := func(f *Comparison, d *oned.Details) {
+		d.Placements[0].Run = time.Time{}
+		before := oned.Placement{HostID: lostHost, Action: oned.ActionMonitor, Run: at(-time.Hour), RunEnd: at(-25 * time.Minute)}
+		d.Placements = append([]oned.Placement{before}, d.Placements...)
+		f.State.History = append(f.State.History, core.Event{Kind: core.EventRepair, Reason: "onevm resched 12: it ran", At: now.Add(-26 * time.Minute)})
+	}
+	for name, c := range map[string]struct {
+		history   func(*Comparison, *oned.Details)
+		isResumed bool
+	}{
+		"it was there before the reboot": {ranUntilReboot, false},
+		"a repair has moved it there":    {movedByRepair, true},
+	} {
+		f := onRebootedHost(0)
+		f.VMs[0].State, f.VMs[0].Action = oned.StatePoweroff, oned.ActionMonitor
+		f.edit(func(d *oned.Details) {
+			d.State = oned.StatePoweroff
+			c.history(&f, d)
+		})
+		f.State.Spec.Services = []core.ServiceSpec{{Name: "one"}}
+		row, _ := opennebula.Losses.Put(&f.State, opennebula.LossKey("one", "n2"), opennebula.Loss{Down: now.Add(-20 * time.Minute)})
+		f.State.Tables = map[core.TableName]map[string]core.Row{opennebula.Setups.Name: {"one": {}}, row.Table: {row.Key: {Value: row.Value}}}
+		found := Find(f.Facts)
+		if len(found) != 1 || found[0].Order != OrderResume {
+			t.Fatalf("%s: without the restart the findings are %+v", name, found)
+		}
+		if left := f.LeaveToRestart("one", found); (len(left) == 1) != c.isResumed {
+			t.Errorf("%s: the findings are %+v", name, left)
+		}
+	}
+}
+
 func TestLeaveToRestart(t *testing.T) {
 	booted := now.Add(-20 * time.Minute)
 	waits := func(what opennebula.WaitsFor) []opennebula.Wait {

@@ -73,6 +73,8 @@ type Finding struct {
 	isVerified bool
 	// leavesHost means that the order returns a VM from the target of a migration to its source.
 	leavesHost bool
+	// isForReboot means that the order starts a VM in POWEROFF because its host has rebooted.
+	isForReboot bool
 	// StalledMove has to be stopped before the VM can get an order.
 	StalledMove *StalledMove
 	// SecurityGroups have to be applied after the order, because that is the last step of the interrupted driver.

@@ -70,8 +70,7 @@ func (f Facts) withoutResumesAfterLoss(machine core.NodeName, loss opennebula.Lo
 		return found
 	}
 	return slices.DeleteFunc(found, func(one Finding) bool {
-		isResume := one.Order == OrderResume && vmstate.Named(one.State).Phase == vmstate.PoweredOff
-		return isResume && one.Node == machine && !slices.Contains(loss.DownVMs(), one.VM)
+		return one.isForReboot && one.Node == machine && !slices.Contains(loss.DownVMs(), one.VM)
 	})
 }
 

@@ -23,16 +23,15 @@ type placementRules struct {
 
 // read enters the rules for the VMs whose details the inventory has.
 func (r *placementRules) read(ctx context.Context, reader Reader, s *decide.Inventory) error {
-	hasTenant, hasReplica := false, false
+	hasReplica := false
 	for _, d := range s.Details {
-		hasTenant = hasTenant || d.Tenant != oned.NoTenant
 		hasReplica = hasReplica || d.IsReplica
 	}
 	var err error
 	if s.Rules, err = reader.GroupRules(ctx); err != nil {
 		return err
 	}
-	if hasTenant && clock.Since(ctx, r.tenantsAt) > rulesValid {
+	if oned.HasTenants(s.Details) && clock.Since(ctx, r.tenantsAt) > rulesValid {
 		if r.tenants, err = reader.Tenants(ctx); err != nil {
 			return err
 		}

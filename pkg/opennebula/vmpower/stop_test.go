@@ -391,6 +391,15 @@ func TestShedSelectsByPriorityAndHost(t *testing.T) {
 	}
 }
 
+func TestShedNeedsNoGroupsWithoutTenants(t *testing.T) {
+	accesstest.InBubble(t, "", func(t *testing.T) {
+		r := newStopRig(t)
+		r.cloud.Groups = "<GROUP>" // it can't be parsed
+		r.add(3, running, "accepted")
+		r.round(0, opennebula.StopVMs{Shed: &opennebula.Shed{Below: 1, Nodes: []core.NodeName{"n3"}}}, "n3 shutdown one-1", "Running:[1]")
+	})
+}
+
 func TestShedUsesThePriorityOfATenantsGroup(t *testing.T) {
 	const ranked, unranked = 100, 101
 	for name, c := range map[string]struct {

@@ -60,7 +60,7 @@ func (s *Server) listVMsHere(ctx context.Context, _ string, order listOrder, _ f
 		err = inventory.ReadDetails(ctx, client, idsOf(inventory.VMs, isActive))
 	}
 	var tenants map[int]oned.Tenant
-	if err == nil && order.Priorities {
+	if err == nil && oned.HasTenants(inventory.Details) {
 		tenants, err = client.Tenants(ctx)
 	}
 	if err != nil {

@@ -109,7 +109,8 @@ func (c vmCase) startHere(command vmstate.Command) Decision {
 func keepStartFailures(p Plan, known Records) {
 	for vm, d := range p {
 		record := known[vm]
-		if record == nil || record.startFailure == "" || d.KeepsFailing || d.Outcome != InProgress {
+		hasFailed := record != nil && record.startFailure != ""
+		if !hasFailed || d.KeepsFailing || d.Outcome != InProgress {
 			continue
 		}
 		d.KeepsFailing = true
