@@ -73,6 +73,8 @@ type cloudHost struct {
 
 	silences   []silence // the oldest first
 	wasLeaving bool      // a second ago
+	// lackedMajorityAt is the last time at which the node could not exchange messages with most voters, or 0.
+	lackedMajorityAt time.Duration
 }
 
 const vmMemory = 1 << 20 // KiB

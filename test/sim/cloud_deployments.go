@@ -65,7 +65,7 @@ func (d *deployment) continueAlone() {
 func (d *deployment) finish(n *node) bool {
 	if d.h.startsStall && d.isInFlight() {
 		d.g.Message = "its driver has lost the connection"
-		d.g.byHand = afterFailedStart
+		d.g.noteFailedStart()
 		d.c.w.note(eventVM, "the driver of %s gives up, and its deployment waits on %s", d.g.Name(), n.name)
 		return false
 	}

@@ -52,6 +52,9 @@ func (c *cloud) watchSilences() {
 			h.silences = append(h.silences, silence{began: now, isAnnounced: h.wasLeaving})
 		}
 		h.wasLeaving = h.n.leaving
+		if !h.n.outside && !slices.Contains(majority, h.n) {
+			h.lackedMajorityAt = now
+		}
 	}
 	if c.countHeardVoters() <= len(c.w.raft.voters)/2 {
 		c.quorumLackedAt = now
@@ -93,6 +96,10 @@ func (c *cloud) longWaitEnds(h *cloudHost) time.Duration {
 	// A leader whose own node was unreachable can't tell that from a loss of the quorum.
 	if ofLeader := c.hosts[c.w.raft.leader.id].silences; len(ofLeader) > 0 {
 		ends = max(ends, ofLeader[len(ofLeader)-1].ended+networkFaultWait)
+	}
+	// The same holds if it was heard all the time, and has heard too few nodes itself.
+	if deafAt := c.hosts[c.w.raft.leader.id].lackedMajorityAt; deafAt != 0 {
+		ends = max(ends, deafAt+networkFaultWait)
 	}
 	if c.quorumLackedAt != 0 {
 		ends = max(ends, c.quorumLackedAt+networkFaultWait)

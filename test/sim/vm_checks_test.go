@@ -135,6 +135,17 @@ func TestNoticesAForgottenVM(t *testing.T) {
 	wantStalled(t, w, "the status has not named it")
 }
 
+func TestFailedStartByAUserNeedsNoNotice(t *testing.T) {
+	for _, wasLost := range []bool{false, true} {
+		g := &simVM{}
+		g.byHand = afterOwnShutdown
+		g.lostWithHost = wasLost
+		if g.noteFailedStart(); g.byHand.needsNotice() != wasLost {
+			t.Errorf("lost with its host: %t, but the reason for an operator is %d", wasLost, g.byHand)
+		}
+	}
+}
+
 func TestNoticesAHostWithoutAgent(t *testing.T) {
 	w := vmWorld(t, "", 10*time.Second)
 	h := w.cloud.hosts[2]

@@ -185,3 +185,11 @@ func (c *cloud) endEpisode() {
 		g.writesOutsideCeph = false
 	}
 }
+
+// noteFailedStart records that a start has failed on a host that runs. A VM that its user has shut down stays that user's
+// business, because OpenNebula reports the failure to them, and keepone had no reason to start the VM.
+func (g *simVM) noteFailedStart() {
+	if g.byHand != afterOwnShutdown || g.lostWithHost {
+		g.byHand = afterFailedStart
+	}
+}

@@ -183,13 +183,13 @@ func (c *cloud) start(g *simVM, n *node) bool {
 	}
 	if c.lackNetwork[n] {
 		g.Message = "its network has no device on this host"
-		g.byHand = afterFailedStart
+		g.noteFailedStart()
 		c.w.note(eventVM, "%s fails to start on %s", g.Name(), n.name)
 		return false
 	}
 	if g.broken {
 		g.Message = "its image is damaged"
-		g.byHand = afterFailedStart
+		g.noteFailedStart()
 		c.w.note(eventVM, "%s fails to start on %s", g.Name(), n.name)
 		return false
 	}
