@@ -149,7 +149,7 @@ func (d *daemon) runCommand(ctx context.Context, service core.ServiceName, _ []s
 }
 
 // watchResult records whether the holder is lost before the exit code of a command has arrived. A node that is paused
-// receives it only after it has resumed.
+// receives it only after it has resumed, and a network that loses packets delays it for as long as it does.
 func (d *daemon) watchResult(service core.ServiceName, u *upgraded) {
 	w := d.n.w
 	receiverIsPaused := slices.ContainsFunc(w.raft.newest().RunningOperations(service), func(o core.Operation) bool {
@@ -158,7 +158,7 @@ func (d *daemon) watchResult(service core.ServiceName, u *upgraded) {
 	w.at(resultTravels, func() {
 		hasRestarted := d.n.daemon != d
 		u.resultIsLost = hasRestarted || !d.n.alive() || !w.raft.majority(d.n)
-		if receiverIsPaused && !u.resultIsLost {
+		if (receiverIsPaused || !w.net.clear(d.n)) && !u.resultIsLost {
 			d.watchResult(service, u)
 		}
 	})

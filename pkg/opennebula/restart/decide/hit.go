@@ -23,10 +23,10 @@ func (s *Inventory) IsHit(vm int, d oned.Details, lost *Host, heard core.Time) b
 	case placement.HostID != lost.ID, phase == vmstate.Resting:
 		return false
 	case phase == vmstate.PoweredOff && hasFailedToResume(d):
-		return s.wasResumedDuringLoss(d, heard) && placement.Run.Before(down)
+		return s.wasResumedDuringLoss(d, lost, heard) && placement.Run.Before(down)
 	case phase == vmstate.PoweredOff:
 		// An earlier state of the database says nothing about a later loss.
-		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.EarliestWall(heard), down) && placement.RunEnd.After(s.Turned)
+		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.wallOfLastHeartbeat(lost, heard), down) && placement.RunEnd.After(s.Turned)
 	}
 	if lost.IsOff() {
 		return true
@@ -41,7 +41,7 @@ func (s *Inventory) MeantToRunOn(silent *Host, heard core.Time) []int {
 	vms := s.ActiveOn(silent)
 	for vm, d := range s.Details {
 		isOffThere := silent != nil && d.State == oned.StatePoweroff && d.Last().HostID == silent.ID
-		if isOffThere && hasFailedToResume(d) && s.wasResumedDuringLoss(s.WithoutFutureTimes(d), heard) {
+		if isOffThere && hasFailedToResume(d) && s.wasResumedDuringLoss(s.WithoutFutureTimes(d), silent, heard) {
 			vms = append(vms, vm)
 		}
 	}
@@ -52,9 +52,9 @@ func (s *Inventory) MeantToRunOn(silent *Host, heard core.Time) []int {
 // resumeTime is how long before a host's last heartbeat a start may have begun that the loss has broken.
 const resumeTime = 30 * time.Second
 
-func (s *Inventory) wasResumedDuringLoss(d oned.Details, heard core.Time) bool {
+func (s *Inventory) wasResumedDuringLoss(d oned.Details, lost *Host, heard core.Time) bool {
 	began := d.Last().Run
-	return began.After(s.EarliestWall(heard).Add(-resumeTime)) && began.After(s.Turned)
+	return began.After(s.wallOfLastHeartbeat(lost, heard).Add(-resumeTime)) && began.After(s.Turned)
 }
 
 // NoAction is the action of a placement that no operation has closed.

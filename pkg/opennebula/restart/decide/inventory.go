@@ -100,6 +100,16 @@ func (s *Inventory) EarliestWall(t core.Time) time.Time {
 	return s.Now.Add(-state.AgeOf(t, s.At, s.Now))
 }
 
+// wallOfLastHeartbeat is EarliestWall for the last heartbeat of a lost host. A leader counts back to that from the event about the
+// node's silence, and so may arrive before events that are much older, if cluster time has skipped since them.
+func (s *Inventory) wallOfLastHeartbeat(lost *Host, heard core.Time) time.Time {
+	isSilence := func(e core.Event) bool {
+		return e.Kind == core.EventNode && e.Node == lost.Machine.Name && e.At >= heard
+	}
+	state := core.State{History: s.History[max(slices.IndexFunc(s.History, isSilence), 0):]}
+	return s.Now.Add(-state.AgeOf(heard, s.At, s.Now))
+}
+
 // Host returns the host with an ID, or a placeholder if OpenNebula has none.
 func (s *Inventory) Host(id int) *Host {
 	if at := slices.IndexFunc(s.Hosts, func(h *Host) bool { return h.ID == id }); at >= 0 {

@@ -20,7 +20,7 @@ func (s *Inventory) SuspectAfterLoss(vm int, lost *Host, heard core.Time, wasSta
 	case wasStarting && last.HostID == lost.ID && !last.Run.IsZero():
 		sinceStart = s.Wall(heard).Sub(last.Run)
 	case restart.To == lost.Name:
-		lastHeard := opennebula.Instant{At: heard, Wall: s.EarliestWall(heard)}
+		lastHeard := opennebula.Instant{At: heard, Wall: s.wallOfLastHeartbeat(lost, heard)}
 		sinceStart = max(lastHeard.Sub(restart.Instant()), 0) // it has run there, although it was recorded after the last heartbeat
 	default:
 		return
