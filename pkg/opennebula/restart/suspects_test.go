@@ -9,6 +9,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
 // hang lets a node fall silent, and be powered off a minute later.
@@ -189,6 +191,19 @@ func TestVMThatWasKilledForMemoryGetsAHostWithRoom(t *testing.T) {
 		w.change(time.Minute, func() { w.killForMemory(vm, n1) })
 		w.wantOn(vm, n3)
 	})
+}
+
+func TestKillForMemoryCountsWhateverTheVMIsWantedFor(t *testing.T) {
+	killed := opennebula.Crash{VM: 7, Machine: "n1", LacksMemory: true}
+	for _, set := range []decide.CrashSet{{Fresh: []opennebula.Crash{killed}}, {Crashed: opennebula.Crashed{Down: []opennebula.Crash{killed}}}} {
+		h := &decide.Host{Machine: hoststate.Machine{Name: "n1"}}
+		s := &decide.Inventory{Hosts: []*decide.Host{h}, Crashes: set}
+		s.Details = map[int]oned.Details{7: {Placements: []oned.Placement{{}}}}
+		s.Stopped.VMs, s.Stopped.Due = []int{7}, 1
+		if wanted := listWanted(s, nil, nil); len(wanted) != 1 || wanted[0].Cause != decide.ShutDown || !wanted[0].Crash.LacksMemory {
+			t.Errorf("got %+v", wanted)
+		}
+	}
 }
 
 func TestVMThatCannotMoveWaitsForMemory(t *testing.T) {

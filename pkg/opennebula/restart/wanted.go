@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -29,6 +30,13 @@ func listWanted(s *decide.Inventory, losses []*loss, requests map[int]opennebula
 		w, isWanted := all[vm]
 		return s.Stopped.Has(vm) || (isWanted && !w.IsKnownOff)
 	})
+	for _, crash := range slices.Concat(s.Crashes.Down, s.Crashes.Fresh) {
+		if w, isWanted := all[crash.VM]; isWanted && crash.LacksMemory { // I11: whatever it is wanted for, it needs a host with room
+			w.Crash = crash
+			w.Crash.Noticed = cmp.Or(crash.Noticed, s.At)
+			all[crash.VM] = w
+		}
+	}
 	for _, crash := range s.Crashes.Down {
 		if _, isWanted := all[crash.VM]; isWanted || s.Stopped.Has(crash.VM) {
 			continue
