@@ -52,7 +52,7 @@ lab=(
 	libfaketime                                           # their slow motion
 )
 packaging=(debhelper lintian apt-utils gpg) # the package, its checks, and its repository
-guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra qemu-system-x86 qemu-utils ovmf)
+guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra qemu-system-x86 qemu-utils ovmf swtpm swtpm-tools sudo)
 [ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
 frontend=("${guests[@]}" ceph-mgr ruby ruby-sqlite3 sudo openssh-client rsync iptables ipset pciutils jq libxml2-utils binutils)
 browser=(chromium curl ca-certificates) # curl downloads the accessibility check

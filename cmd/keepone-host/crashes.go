@@ -17,6 +17,8 @@ import (
 
 const (
 	publishEvery = 500 * time.Millisecond
+	// faultMarked is how long a fault that a VM has survived counts for crashedMark. It races the front-end's next poll.
+	faultMarked = 30 * time.Second
 	// crashedMark exists while a VM is down after a crash. The guard then sets a flag in its heartbeats, see guard.HostHasCrash.
 	crashedMark = "/run/keepone-crashed"
 )
@@ -27,6 +29,7 @@ type crashPublisher struct {
 	list, mark string
 
 	published string
+	isMarked  bool
 }
 
 // run works until ctx is done. It logs only the first failure of a series.
@@ -49,20 +52,24 @@ func (p *crashPublisher) publish(now time.Time) error {
 	if err != nil {
 		return errors.Join(err, p.withdraw())
 	}
+	needsPoll := slices.ContainsFunc(crashes, func(c libvirt.Crash) bool {
+		return c.Since == libvirt.StillDown || (c.Since == libvirt.Survived && now.Sub(c.At) < faultMarked)
+	})
 	text, err := json.Marshal(crashes)
-	if err != nil || string(text) == p.published {
+	if err != nil || (string(text) == p.published && needsPoll == p.isMarked) {
 		return err
 	}
 	if err := atomicfile.Write(p.list, text, 0o644); err != nil { // OpenNebula's user reads it
 		return errors.Join(err, p.withdraw())
 	}
-	if slices.ContainsFunc(crashes, func(c libvirt.Crash) bool { return c.Since == libvirt.StillDown }) {
+	if needsPoll {
 		err = os.WriteFile(p.mark, nil, 0o600)
 	} else {
 		err = removeIfPresent(p.mark)
 	}
 	if err == nil {
 		p.published = string(text)
+		p.isMarked = needsPoll
 	}
 	return err
 }

@@ -1,6 +1,6 @@
 // Command keepone-host is keepone's program in the container of an OpenNebula front-end. OpenNebula's
 // host hook runs it to have hosts fenced, and each of OpenNebula's drivers runs it when it starts. keeponed has it
-// copy the UEFI variables and kernels of VMs. On a standalone KVM host it watches for a storage fence, and for VMs that crash.
+// copy the UEFI variables, TPMs and kernels of VMs. On a standalone KVM host it watches for a storage fence, and for VMs that crash.
 package main
 
 import (
@@ -72,13 +72,18 @@ func run(ctx context.Context, dir string, args []string, in io.Reader, out io.Wr
 		var watching sync.WaitGroup
 		crashes := &crashPublisher{log: &libvirt.CrashLog{}, list: libvirt.CrashList, mark: crashedMark}
 		watching.Go(func() { crashes.run(ctx, out) })
+		watching.Go(func() { crashes.log.FollowGuests(ctx) })
 		watching.Go(func() { watchPorts(ctx, out) })
 		watchCeph(ctx, libvirt.Host{Run: libvirt.Here}, out)
 		watching.Wait()
 		return nil
 	}
 	if len(args) > 0 && args[0] == "vm-files" {
-		return runForVMFiles(ctx, store.Store{Dir: store.Dir}, store.OverSSH, args[1:], in, out)
+		copies, err := store.FromEnvironment()
+		if err != nil {
+			return err
+		}
+		return runForVMFiles(ctx, copies, store.OverSSH, args[1:], in, out)
 	}
 	request, err := parse(args, in)
 	if err != nil {

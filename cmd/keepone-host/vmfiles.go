@@ -12,10 +12,12 @@ import (
 
 // runForVMFiles carries out a command that keeponed runs. It reads the IDs of VMs from standard input.
 //
-//	list        prints "ID KIND…" for each of the VMs that has a copy
-//	renew HOST  prints "ID ok" or "ID failed CAUSE" for each of the VMs that runs on the host
-//	put HOST    writes the copies of the VMs to the host
-//	keep        removes the copies of all other VMs
+//	list          prints "ID KIND… [DOUBT]" for each of the VMs that has a copy
+//	renew HOST    prints "ID ok" or "ID failed CAUSE" for each of the VMs that runs on the host
+//	put HOST      writes the copies of the VMs to the host
+//	restore HOST  does that for their own host
+//	trust, drop   record an operator's decision about their copies
+//	keep          removes the copies of all other VMs
 func runForVMFiles(ctx context.Context, store store.Store, reach func(string) store.Host, args []string, in io.Reader, out io.Writer) error {
 	vms, err := readIDs(in)
 	if err != nil {
@@ -38,26 +40,31 @@ func runForVMFiles(ctx context.Context, store store.Store, reach func(string) st
 		}
 		return err
 	case len(args) == 2 && args[0] == "put":
-		for _, vm := range vms {
-			if err := store.Put(ctx, reach(args[1]), vm); err != nil {
-				return err
-			}
-		}
-		return nil
+		return forEach(vms, func(vm int) error { return store.Put(ctx, reach(args[1]), vm) })
+	case len(args) == 2 && args[0] == "restore":
+		return forEach(vms, func(vm int) error { return store.Restore(ctx, reach(args[1]), vm) })
+	case len(args) == 1 && args[0] == "trust":
+		return forEach(vms, store.Trust)
+	case len(args) == 1 && args[0] == "drop":
+		return forEach(vms, store.Drop)
 	}
 	return fmt.Errorf("%w: unknown command or argument", errUsage)
+}
+
+func forEach(vms []int, do func(vm int) error) error {
+	for _, vm := range vms {
+		if err := do(vm); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // listCopies leaves out a VM whose manifest can't be read, because its copy can't be used.
 func listCopies(store store.Store, vms []int, out io.Writer) {
 	for _, vm := range vms {
-		files, _ := store.Files(vm)
-		words := []string{strconv.Itoa(vm)}
-		for _, file := range files {
-			words = append(words, file.Kind)
-		}
-		if len(files) > 0 {
-			fmt.Fprintln(out, strings.Join(words, " "))
+		if words, _ := store.Describe(vm); len(words) > 0 {
+			fmt.Fprintln(out, vm, strings.Join(words, " "))
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmfiles/store"
 )
@@ -24,7 +26,12 @@ type filesHost struct {
 }
 
 func newFilesHost(t *testing.T) *filesHost {
-	h := &filesHost{t: t, dir: t.TempDir(), store: store.Store{Dir: filepath.Join(t.TempDir(), "copies")}}
+	h := &filesHost{t: t, dir: t.TempDir(), store: store.Store{Dir: filepath.Join(t.TempDir(), "copies"), Key: make([]byte, store.KeySize)}}
+	h.write("ps", "#!/bin/sh\ncat "+h.dir+"/processes\n")
+	h.write("processes", "")
+	h.write("sudoers", "(ALL) NOPASSWD: "+store.TPMScript)
+	// It stands for OpenNebula's script too.
+	h.write("sudo", "#!/bin/sh\n[ $2 != -l ] || exec cat "+h.dir+"/sudoers\ninstall -D -t \"$5/tpm\" "+h.dir+"/swtpm/$4/tpm2/tpm2-00.permall\n")
 	h.write("virsh", "#!/bin/sh\ncase $* in *dumpxml*) cat "+h.dir+"/domains;; *) cat "+h.dir+"/names;; esac\n")
 	h.write("names", "")
 	return h
@@ -47,6 +54,7 @@ func (h *filesHost) reach(string) store.Host {
 			h.reads++
 			script = strings.Replace(script, `cat "$1"`, `cat "$1";`+h.afterRead, 1)
 		}
+		script = strings.ReplaceAll(script, store.TPMStates, h.dir+"/swtpm")
 		shell := exec.CommandContext(ctx, "sh", "-c", "echo a greeting; "+script)
 		var failure strings.Builder
 		shell.Env = []string{"PATH=" + h.dir + ":" + os.Getenv("PATH")}
@@ -79,6 +87,8 @@ func (h *filesHost) wantFile(name, want string) {
 // variables has a name that a VM's owner may choose.
 const variables = "100/7/it's $(touch x) & more_VARS.fd"
 
+const mark = ".keepone-mark"
+
 func newHostWithUEFI(t *testing.T) *filesHost {
 	h := newFilesHost(t)
 	h.write(variables, "first\x00keepone-end\n")
@@ -106,6 +116,7 @@ func TestFilesAreCopiedWhenTheyChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.write(variables, "of an earlier stay")
+	h.write(variables+mark, "")
 	h.want("put n2", "7", "")
 	h.wantFile(variables, "second")
 	h.wantFile("100/7/kernel", "linux")
@@ -114,13 +125,138 @@ func TestFilesAreCopiedWhenTheyChange(t *testing.T) {
 	h.want("put n2", "7", "VM 7 has no copy")
 }
 
-func TestFileThatChangesDuringItsCopyKeepsTheEarlierOne(t *testing.T) {
+func TestCopyThatCannotBeRenewedNeedsAnOperator(t *testing.T) {
 	h := newHostWithUEFI(t)
 	h.write(variables, "half")
 	h.afterRead = `echo rest >>"$1"`
 	h.want("renew n1", "7", "the file has changed during the copy")
+	h.want("list", "7", "7 nvram kernel outdated\n")
+	h.want("put n2", "7", "is not used")
+	h.write(variables+mark, "")
+	h.want("trust", "7", "")
 	h.want("put n2", "7", "")
 	h.wantFile(variables, "first\x00keepone-end\n")
+}
+
+func TestCopyFromBeforeARollbackIsNotUsed(t *testing.T) {
+	h := newHostWithUEFI(t)
+	snapshot := t.TempDir()
+	if err := os.CopyFS(snapshot, os.DirFS(h.store.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	h.write(variables, "second")
+	h.want("renew n1", "7", "7 ok\n")
+	h.want("renew n1", "7", "7 ok\n")
+	h.store.Dir, h.store.Turn = snapshot, "1"
+	h.want("list", "7", "outdated")
+	h.want("put n2", "7", "is not used")
+	h.want("restore n1", "7", "")
+	h.wantFile(variables, "second")
+	h.want("renew n1", "7", "7 ok\n")
+	h.want("list", "7", "7 nvram kernel\n")
+}
+
+func TestEmptyStateDoesNotReplaceTheCopy(t *testing.T) {
+	for decision, want := range map[string]string{"trust": "first\x00keepone-end\n", "drop": "empty"} {
+		h := newHostWithUEFI(t)
+		h.write(variables, "empty")
+		h.write(variables+mark, "")
+		h.want("renew n2", "7", "7 ok\n")
+		h.write("processes", "qemu-system-x86_64 -name guest=one-7,debug -incoming defer\n") // the empty state has migrated
+		h.want("renew n3", "7", "7 ok\n")
+		h.want("list", "7", "7 nvram kernel differs\n")
+		h.want(decision, "7", "")
+		h.want("restore n3", "7", "")
+		h.want("renew n3", "7", "7 ok\n")
+		h.want("list", "7", "7 nvram kernel\n")
+		h.wantFile(variables, want)
+	}
+}
+
+func TestRenewalsThatOverlapRaiseNoDoubt(t *testing.T) {
+	h := newHostWithUEFI(t)
+	overtaken := func(name string) store.Host {
+		return func(ctx context.Context, script string, in io.Reader, out io.Writer) error {
+			err := h.reach(name)(ctx, script, in, out)
+			if strings.Contains(script, "echo missing") {
+				h.write(variables, "second")
+				h.want("renew n1", "7", "7 ok\n")
+			}
+			return err
+		}
+	}
+	if err := runForVMFiles(t.Context(), h.store, overtaken, []string{"renew", "n1"}, strings.NewReader("7"), io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	h.want("list", "7", "7 nvram kernel\n")
+}
+
+func TestStateThatHasMigratedReplacesTheCopy(t *testing.T) {
+	h := newHostWithUEFI(t)
+	h.write(variables, "migrated")
+	h.write(variables+mark, "")
+	h.write("processes", "qemu-system-x86_64 -name guest=one-7,debug -incoming defer\n")
+	h.want("renew n2", "7", "7 ok\n")
+	h.write(variables, "newer than the copy")
+	h.want("restore n2", "7", "")
+	h.wantFile(variables, "newer than the copy")
+	h.write(variables+mark, "")
+	h.want("put n3", "7", "")
+	h.wantFile(variables, "migrated")
+}
+
+func TestCopyOfTheFirstFormatIsUsedAndRenewed(t *testing.T) {
+	h := newHostWithUEFI(t)
+	manifest := filepath.Join(h.store.Dir, "7.json")
+	text, err := os.ReadFile(manifest)
+	if err := errors.Join(err, os.WriteFile(manifest, bytes.Replace(text, []byte(`"Format":2`), []byte(`"Format":1`), 1), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	h.write(variables, "second")
+	h.write(variables+mark, "")
+	h.want("list", "7", "7 nvram kernel\n")
+	h.want("restore n1", "7", "")
+	h.want("renew n1", "7", "7 ok\n")
+	h.want("list", "7", "7 nvram kernel\n")
+	h.write(variables+mark, "")
+	h.want("put n2", "7", "")
+	h.wantFile(variables, "second")
+}
+
+func TestTPMIsStoredEncrypted(t *testing.T) {
+	const live, saved, secret = "swtpm/0c1d/tpm2/tpm2-00.permall", "100/7/tpm/tpm2-00.permall", "the key of the disk"
+	h := newFilesHost(t)
+	h.write(live, secret)
+	h.write("domains", "<domain id='1'>\n  <name>one-7</name>\n  <uuid>0c1d</uuid>\n      <one:system_datastore>"+h.dir+"//100/7</one:system_datastore>\n"+
+		"      <backend type='emulator' version='2.0'/>\n</domain>\n")
+	h.want("renew n1", "7", "7 ok\n")
+	h.wantFile(saved, secret)
+	copies, _ := filepath.Glob(h.store.Dir + "/*.sealed")
+	if text, err := os.ReadFile(strings.Join(copies, "")); err != nil || bytes.Contains(text, []byte(secret)) {
+		t.Errorf("the copy is %q: %v", text, err)
+	}
+
+	h.write(live, "written right before a reboot")
+	if err := os.Chtimes(filepath.Join(h.dir, saved), time.Time{}, time.Now().Add(-time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	h.want("restore n1", "7", "")
+	h.wantFile(saved, "written right before a reboot")
+	if err := os.RemoveAll(filepath.Join(h.dir, "100")); err != nil {
+		t.Fatal(err)
+	}
+	h.want("put n2", "7", "")
+	h.wantFile(saved, secret)
+
+	h.store.Key[0]++ // the volume is restored into a new cluster
+	h.want("list", "7", "")
+	h.want("renew n2", "7", "7 ok\n")
+	h.want("list", "7", "7 tpm\n")
+
+	h.write("sudoers", "(ALL) NOPASSWD: ALL")
+	h.write(live, "empty")
+	h.want("put n3", "7", "would not restore a TPM")
+	h.want("renew n2", "7", "would not restore a TPM")
 }
 
 func TestFilesOfARunningVMAreNotReplaced(t *testing.T) {
@@ -145,6 +281,6 @@ func TestMissingFileLeavesNoPartialCopy(t *testing.T) {
 	h := newFilesHost(t)
 	h.write("100/7/kernel", "linux")
 	h.runs(7, fmt.Sprintf("<kernel>%s/100/7/kernel</kernel><initrd>%[1]s/100/7/initrd</initrd>", h.dir))
-	h.want("renew n1", "7", "initrd: file does not exist")
+	h.want("renew n1", "7", "initrd: the file does not exist")
 	h.want("list", "7", "")
 }

@@ -45,6 +45,7 @@ func vmShowCommand(c *console.Console) *cobra.Command {
 
 func vmStartCommand(c *console.Console) *cobra.Command {
 	var service, host string
+	var usesCopy, dropsCopy bool
 	cmd := reportCommand(c, &cobra.Command{
 		Use:   "start VM...",
 		Short: "Start VMs that wait, or that were off on a dead host",
@@ -52,11 +53,21 @@ func vmStartCommand(c *console.Console) *cobra.Command {
 			"It also starts a VM that was off or excluded when its host died. VM is an ID or a name.\n\n" +
 			"All checks against a second copy apply, so a VM leaves its host only if that is proven off, is cut off from Ceph, or " +
 			"confirms that it does not run the VM. --host overrides VM groups and VDCs, but not requirements or capacity.\n\n" +
+			"If keepone's copy of a VM's UEFI variables or TPM is missing or in doubt, --use-copy starts the VM with that copy. --drop-copy " +
+			"deletes it: the VM then starts with an empty state on another host, and one that runs keeps its present state.\n\n" +
 			"The exit code is 1 if a VM does not run afterwards.",
 		Example: "keepone vm start db\nkeepone vm start 42 43 --host n2",
 		Args:    cobra.MinimumNArgs(1),
 	}, func(cmd *cobra.Command, args []string) (result, error) {
 		request := opennebula.StartVMsRequest{Service: core.ServiceName(service), Host: host}
+		switch {
+		case usesCopy && dropsCopy:
+			return result{}, console.WrongUsage(errors.New("--use-copy and --drop-copy exclude each other"))
+		case usesCopy:
+			request.Copy = opennebula.UseCopy
+		case dropsCopy:
+			request.Copy = opennebula.DropCopy
+		}
 		var names []string
 		for _, arg := range args {
 			if id, err := strconv.Atoi(arg); err == nil {
@@ -75,6 +86,8 @@ func vmStartCommand(c *console.Console) *cobra.Command {
 		return changeVMs(cmd, c, opennebula.MethodStartVMs, request)
 	})
 	cmd.Flags().StringVar(&host, "host", "", "start them on this `host`")
+	cmd.Flags().BoolVar(&usesCopy, "use-copy", false, "use the copy of their UEFI variables and TPM, although it may be outdated")
+	cmd.Flags().BoolVar(&dropsCopy, "drop-copy", false, "delete that copy, and start them without it")
 	cmd.Flags().StringVar(&service, "service", "", "the `service` of the VMs, if there are several front-ends")
 	return cmd
 }

@@ -10,9 +10,11 @@ import (
 func DataInCeph(s *core.State) *storage.Data {
 	data := &storage.Data{Pools: Pools(s)}
 	for _, service := range s.Spec.Services {
-		if _, hasSetup := Setups.Get(s, string(service.Name)); service.IsFrontEnd() && !hasSetup {
+		setup, hasSetup := Setups.Get(s, string(service.Name))
+		if service.IsFrontEnd() && !hasSetup {
 			return nil
 		}
+		data.Pools = append(data.Pools, setup.Value.DataPools...)
 		if service.Volume.LUN == "" {
 			data.Volumes = append(data.Volumes, service.Volume)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -33,6 +34,8 @@ type Crash struct {
 	Noticed core.Time `json:",omitempty"`
 	// LacksMemory means that the kernel has killed the process, because the host had no memory left.
 	LacksMemory bool `json:",omitempty"`
+	// Fault is the failure of the guest that has caused it, or empty. In Closed it marks a fault that the process has survived.
+	Fault libvirt.GuestFault `json:",omitempty"`
 	// Restarted means that keepone has decided to start the VM.
 	Restarted bool `json:",omitempty"`
 }
@@ -94,6 +97,9 @@ func (c Crashed) finding(service core.ServiceName, now core.Time) status.Finding
 
 // CrashAdvice says where to find the cause of a crash.
 func CrashAdvice(crash Crash) string {
+	if crash.Fault != "" {
+		return "the guest's own log or its crash dump shows the cause"
+	}
 	if crash.LacksMemory {
 		return fmt.Sprintf("on %s, `journalctl -k` shows what has used the memory. RESERVED_MEM of a host keeps VMs from using all of it", crash.Machine)
 	}

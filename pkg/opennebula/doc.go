@@ -16,7 +16,8 @@
 //	vmstate       the model of a VM
 //	restart       starts the VMs of a lost host on other hosts, as restart/decide says; protection predicts that
 //	vmpower       runs the restart, and shuts VMs down
-//	vmfiles       copies of UEFI variables and kernels
+//	trial         starts a stand-in for each kind of VM on each host
+//	vmfiles       copies of UEFI variables, TPMs and kernels
 //	vmports       disconnects the VMs of an isolated host
 //	drain         migrates the VMs of a node, and back
 //	reconcile     finds what a failure has left, and does no I/O; repair mends it

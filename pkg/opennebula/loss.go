@@ -28,6 +28,7 @@ var (
 type Setup struct {
 	Since       core.Time // of the first setup. Earlier losses are left to `keepone opennebula reconcile`
 	Pools       []string  `json:",omitempty"` // of its datastores on Ceph
+	DataPools   []string  `json:",omitempty"` // the erasure-coded pools with the data of the images in Pools
 	MonitorPort int       `json:",omitempty"`
 	// StorageFence is false if the last setup ran below level 17.
 	StorageFence bool `json:",omitempty"`

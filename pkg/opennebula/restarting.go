@@ -1,6 +1,7 @@
 package opennebula
 
 import (
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -28,4 +29,26 @@ func IsRestarting(state *core.State, service core.ServiceName, now core.Time) bo
 		}
 	}
 	return false
+}
+
+// failureLasts is how long a machine's silence counts as a failure. It is longer than any wait before a fence.
+const failureLasts = 20 * time.Minute
+
+// IsInFailure reports whether a machine has recently fallen silent and is not proven off, or VMs are being restarted.
+func IsInFailure(state *core.State, view core.View, service core.ServiceName, now core.Time) bool {
+	for _, name := range state.NodeNames() {
+		node := view.Nodes[name]
+		if node.Live != core.LiveOnline && state.Nodes[name].State != core.NodeFenced && node.Silent < failureLasts {
+			return true
+		}
+	}
+	for name, host := range view.Hosts {
+		loss, _ := Losses.Get(state, LossKey(service, name))
+		isProvenOff := loss.Value.Open && loss.Value.Down != 0
+		if host.Live != core.LiveOnline && host.BootID != "" && !isProvenOff && host.Silent < failureLasts {
+			return true
+		}
+	}
+	hasJustCrashed := func(c Crash) bool { return now.Sub(c.Noticed) < SlowStart }
+	return IsRestarting(state, service, now) || slices.ContainsFunc(CrashedOf(state, service).Down, hasJustCrashed)
 }

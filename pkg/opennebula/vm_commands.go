@@ -25,8 +25,18 @@ const (
 type StartVMsRequest struct {
 	Service core.ServiceName `json:",omitempty"` // may be empty if there is only one front-end
 	VMs     []int
-	Host    string `json:",omitempty"` // empty: keepone chooses
+	Host    string       `json:",omitempty"` // empty: keepone chooses
+	Copy    CopyDecision `json:",omitempty"`
 }
+
+// CopyDecision says what becomes of keepone's copy of a VM's UEFI variables and TPM.
+type CopyDecision string
+
+// The values of CopyDecision.
+const (
+	UseCopy  CopyDecision = "use"
+	DropCopy CopyDecision = "drop"
+)
 
 // ReturnRequest names the host whose VMs are to return.
 type ReturnRequest struct {

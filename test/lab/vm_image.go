@@ -66,7 +66,7 @@ cp "$(command -v busybox)" root/bin/busybox
 printf %s "$1" >root/init
 chmod 755 root/init
 : >root/modules/order
-for name in virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk failover net_failover virtio_net efivarfs; do
+for name in virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk failover net_failover virtio_net efivarfs rng-core tpm tpm_crb; do
 	file=$(find kernel -name "$name.ko*" | head -1)
 	case $file in
 	'') continue ;; # it is built in
@@ -114,11 +114,25 @@ func (l *Lab) AddVMPool(ctx context.Context) error {
 // UseRealVMs makes the hypervisors run virtual machines with libvirt and qemu. It needs PrepareVMs and
 // AddVMPool, and comes before AddHypervisors.
 func (l *Lab) UseRealVMs(ctx context.Context) error {
+	return errors.Join(l.ShareGuestFiles(), l.UseRealTrials(ctx))
+}
+
+// UseRealTrials makes the hypervisors run keepone's trial starts with libvirt and qemu, whatever their VMs are. It needs
+// AddVMPool, and comes before AddHypervisors.
+func (l *Lab) UseRealTrials(ctx context.Context) error {
 	key, err := l.libvirtKey(ctx)
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.CopyFS(l.Shared("guest"), os.DirFS(filepath.Join(l.Work, "guest"))), writeFile(l.Shared("guest/key"), key, 0o600))
+	return errors.Join(os.MkdirAll(l.Shared("guest"), 0o755), writeFile(l.Shared("guest/key"), key, 0o600))
+}
+
+// GuestFolder contains vmlinuz and initrd on each node, after ShareGuestFiles.
+const GuestFolder = SharedFolder + "/guest"
+
+// ShareGuestFiles gives the nodes the files of PrepareVMs.
+func (l *Lab) ShareGuestFiles() error {
+	return os.CopyFS(l.Shared("guest"), os.DirFS(filepath.Join(l.Work, "guest")))
 }
 
 // libvirtKey returns the key of the hosts' user for Ceph, which has the caps that OpenNebula's manual gives it.

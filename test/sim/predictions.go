@@ -76,7 +76,7 @@ func predicted(isUnplugged bool) func(*World, *node, Act) func() {
 		w.openPredictions++
 		holder.run(func(p *process) {
 			defer func() { w.openPredictions-- }()
-			vms, _ := holder.frontEnd.Power.ReadProtection(p.ctx(p.within(0)), service(0), w.surveyCeph()) // an empty report promises nothing
+			vms := holder.readProtection(p.ctx(p.within(0)))
 			w.at(0, func() { lose(vms) })
 		})
 		return nil

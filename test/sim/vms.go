@@ -384,6 +384,9 @@ func (c *cloud) runOverSSH(ctx context.Context, n *node, script string) (code in
 
 // runVirsh knows the commands of package libvirt. Any other script succeeds.
 func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int, output string) {
+	if output, isInspection := c.inspectHost(ctx, n, script); isInspection {
+		return 0, output
+	}
 	if strings.Contains(script, "outcome=") {
 		return 0, c.stopDomains(ctx, n, script)
 	}

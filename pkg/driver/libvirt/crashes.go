@@ -20,13 +20,14 @@ import (
 // This file finds the VMs whose qemu has died. OpenNebula's domains are transient, so libvirt forgets a domain with its
 // process, and only the domain's log keeps the reason.
 
-// Crash is the newest crash of a VM on a host.
+// Crash is the newest crash of a VM on a host, or a fault of its guest that its process has Survived.
 type Crash struct {
 	VM    int
 	At    time.Time // by the clock of the host
 	Since Sequel
 	// LacksMemory means that the kernel has killed the process, because the host had no memory left.
-	LacksMemory bool `json:",omitempty"`
+	LacksMemory bool       `json:",omitempty"`
+	Fault       GuestFault `json:",omitempty"` // empty if it is not known to come from the guest
 }
 
 // Sequel is what has become of a VM on its host after a crash.
@@ -37,6 +38,7 @@ const (
 	StillDown Sequel = "down"    // no start has followed, or only starts that failed
 	Started   Sequel = "started" // it is starting or running
 	Ended     Sequel = "ended"   // a later run has stopped without a crash
+	Survived  Sequel = "alive"   // its process has not died
 )
 
 // CrashValid is the age up to which a crash is listed.
@@ -61,6 +63,8 @@ type CrashLog struct {
 	status  time.Time // the modification time of StatusDir at that scan
 	crashes []Crash
 	logs    map[string]parsedLog
+	faults  map[int]Crash     // that VMs have survived
+	panics  map[int]time.Time // the newest one of each VM
 }
 
 // parsedLog is the result for one version of a log.
@@ -70,8 +74,8 @@ type parsedLog struct {
 	crash    Crash // At is zero if there is none
 }
 
-// Crashes returns the crashes within CrashValid, sorted by VM. A host keeps the logs of all VMs that it has ever run, so
-// they are scanned only when a domain has started or stopped.
+// Crashes returns the crashes within CrashValid, sorted by VM, and then the faults that VMs have survived. A host keeps the logs of
+// all VMs that it has ever run, so they are scanned only when a domain has started or stopped.
 func (l *CrashLog) Crashes(now time.Time) ([]Crash, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,13 +85,13 @@ func (l *CrashLog) Crashes(now time.Time) ([]Crash, error) {
 	}
 	isSettled := status.Equal(l.status) && l.scanned.Sub(status).Abs() > settleTime
 	if isSettled && now.Sub(l.scanned).Abs() < rescanAfter {
-		return l.crashes, nil
+		return l.withFaults(l.crashes, now), nil
 	}
 	if err := l.scan(now); err != nil {
 		return nil, fmt.Errorf("read the logs of libvirt: %w", err)
 	}
 	l.scanned, l.status = now, status
-	return l.crashes, nil
+	return l.withFaults(l.crashes, now), nil
 }
 
 func (l *CrashLog) scan(now time.Time) error {

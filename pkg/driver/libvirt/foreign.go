@@ -14,7 +14,7 @@ import (
 // RunDir contains the sockets of libvirt, and the state of the domains that it runs.
 const RunDir = "/run/libvirt"
 
-// Foreign returns the names of the domains on a host that OpenNebula has not created. It returns within Limit.
+// Foreign returns the names of the domains on a host that neither OpenNebula nor a trial has created. It returns within Limit.
 func Foreign(ctx context.Context, run Exec) ([]string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not responded for %s", Limit))
 	defer cancel()
@@ -25,7 +25,7 @@ func Foreign(ctx context.Context, run Exec) ([]string, error) {
 	var names []string
 	for line := range strings.Lines(string(out)) {
 		name := strings.TrimSpace(line)
-		if _, ours := idOf(name); name != "" && !ours {
+		if _, ours := idOf(name); name != "" && name != TrialName && !ours {
 			names = append(names, name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Host runs shell scripts on a KVM host, as root or as OpenNebula's user.
@@ -16,7 +17,11 @@ const scriptEnd = "keepone-end"
 
 // script runs a shell script, and returns the lines of its output. It returns within Limit.
 func (h Host) script(ctx context.Context, text string) ([]string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("no response within %s", Limit))
+	return h.scriptWithin(ctx, Limit, text)
+}
+
+func (h Host) scriptWithin(ctx context.Context, timeout time.Duration, text string) ([]string, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no response within %s", timeout))
 	defer cancel()
 	out, err := h.Run(ctx, "sh", "-c", "export LC_ALL=C PATH=\"$PATH:/usr/sbin:/sbin\"\n"+text+"\necho "+scriptEnd)
 	if ctx.Err() != nil {

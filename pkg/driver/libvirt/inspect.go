@@ -33,7 +33,7 @@ func (h Host) Dump(ctx context.Context, vms []int) (map[int]string, error) {
 		}
 		lines, err := h.script(ctx, fmt.Sprintf(dumpScript, dumpMark, &commands))
 		if err == nil {
-			err = parseDump(strings.Join(marked(lines, dumpMark), ""), all)
+			err = parseDump(lines, all)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read the domains of libvirt: %w", err)
@@ -42,17 +42,28 @@ func (h Host) Dump(ctx context.Context, vms []int) (map[int]string, error) {
 	return all, nil
 }
 
-func parseDump(packed string, into map[int]string) error {
+// unpack returns what a script has printed after dumpMark.
+func unpack(lines []string) (string, error) {
+	packed := strings.Join(marked(lines, dumpMark), "")
 	unpacked, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(packed)))
+	if err != nil {
+		return "", err
+	}
+	text, err := io.ReadAll(io.LimitReader(unpacked, maxDump))
+	return string(text), err
+}
+
+func parseDump(lines []string, into map[int]string) error {
+	text, err := unpack(lines)
 	if err != nil {
 		return err
 	}
-	decoder := xml.NewDecoder(io.LimitReader(unpacked, maxDump))
+	decoder := xml.NewDecoder(strings.NewReader(text))
 	for {
 		var domain struct {
-			Name  string `xml:"name"`
-			Inner string `xml:",innerxml"`
+			Name string `xml:"name"`
 		}
+		start := decoder.InputOffset()
 		err := decoder.Decode(&domain)
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -61,9 +72,38 @@ func parseDump(packed string, into map[int]string) error {
 			return err
 		}
 		if vm, isOfOpenNebula := idOf(domain.Name); isOfOpenNebula {
-			into[vm] = "<domain>" + domain.Inner + "</domain>"
+			into[vm] = text[start:decoder.InputOffset()]
 		}
 	}
+}
+
+// deploymentsScript prints the newest deployment file in each directory, followed by a NUL.
+const deploymentsScript = `printf '%s'; for dir in %s; do
+file=$(ls -v "$dir"/deployment.* 2>/dev/null | tail -n 1); [ -z "$file" ] || cat "$file"; printf '\0'
+done | gzip | base64 -w0; echo`
+
+// Deployments returns the XML from which OpenNebula has last created a VM's domain, for each directory of a VM that has one.
+// Unlike that of Dump, it does not contain what libvirt has chosen on this host, such as the version of the machine type.
+func (h Host) Deployments(ctx context.Context, directories []string) (map[string]string, error) {
+	all := map[string]string{}
+	for some := range slices.Chunk(directories, describedAtOnce) {
+		lines, err := h.script(ctx, fmt.Sprintf(deploymentsScript, dumpMark, shell.Join(some...)))
+		text := ""
+		if err == nil {
+			text, err = unpack(lines)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the deployment files: %w", err)
+		}
+		files := strings.Split(text, "\x00")
+		if len(files) != len(some)+1 {
+			return nil, fmt.Errorf("read the deployment files: got %d for %d VMs", len(files)-1, len(some))
+		}
+		for i, directory := range some {
+			all[directory] = files[i]
+		}
+	}
+	return all, nil
 }
 
 // marked returns the rest of each line that begins with a mark. A login may print other lines.
@@ -75,60 +115,6 @@ func marked(lines []string, mark string) []string {
 		}
 	}
 	return found
-}
-
-// Links are the network interfaces of a host, without those of VMs and containers.
-type Links struct {
-	All []string
-	// Connected lists the Linux bridges that have a port to the outside. OpenNebula creates any other bridge on demand.
-	Connected []string
-}
-
-const linksScript = `ip -o link show | awk '$2 !~ /^(one-[0-9]|vnet|tap|veth)/ {
-sub(/[@:].*/, "", $2); print "keepone-link " $2
-for (i = 3; i < NF; i++) if ($i == "master") print "keepone-connected " $(i+1) }'`
-
-// Links returns the network interfaces of the host.
-func (h Host) Links(ctx context.Context) (Links, error) {
-	lines, err := h.script(ctx, linksScript)
-	links := Links{All: marked(lines, "keepone-link "), Connected: marked(lines, "keepone-connected ")}
-	if err == nil && len(links.All) == 0 {
-		err = errors.New("`ip link` lists no interface")
-	}
-	return links, err
-}
-
-// Mount is the file system that contains a file.
-type Mount struct {
-	Type    string // BlockDevice if the file is a link to one
-	Options []string
-}
-
-// BlockDevice is the Type of a Mount for a file that needs none.
-const BlockDevice = "block"
-
-const mountsScript = `for f in %s; do
-if [ -b "$f" ]; then m=` + BlockDevice + `; else m=$(findmnt -nro FSTYPE,OPTIONS -T "$f" | tail -1); fi
-echo "keepone-mount $m"; done`
-
-// Mounts returns the file system of each file. That of a missing file has no Type.
-func (h Host) Mounts(ctx context.Context, files []string) (map[string]Mount, error) {
-	all := map[string]Mount{}
-	for some := range slices.Chunk(files, describedAtOnce) {
-		lines, err := h.script(ctx, fmt.Sprintf(mountsScript, shell.Join(some...)))
-		if err != nil {
-			return nil, fmt.Errorf("read the mounts: %w", err)
-		}
-		found := marked(lines, "keepone-mount ")
-		if len(found) != len(some) {
-			return nil, fmt.Errorf("read the mounts: got %d for %d files", len(found), len(some))
-		}
-		for i, line := range found {
-			kind, options, _ := strings.Cut(line, " ")
-			all[some[i]] = Mount{Type: kind, Options: strings.Split(options, ",")}
-		}
-	}
-	return all, nil
 }
 
 // KernelBoot returns the ID of the boot of the host's kernel.

@@ -26,10 +26,14 @@ func TestInspectionScriptsRunInAShell(t *testing.T) {
 	})}
 
 	domains, err := host.Dump(t.Context(), []int{7, 8})
-	if err != nil || len(domains) != 1 || !strings.Contains(domains[7], "<devices/>") {
+	if err != nil || len(domains) != 1 || !strings.HasPrefix(domains[7], "<domain id='3'>") {
 		t.Errorf("got the domains %v, %v", domains, err)
 	}
-	links, err := host.Links(t.Context())
+	described, err := host.Describe(t.Context())
+	if again, _ := host.Describe(t.Context()); described.Stamp == "" || again.Stamp != described.Stamp {
+		t.Errorf("the stamps are %q and %q", described.Stamp, again.Stamp)
+	}
+	links := described.Links
 	if want := (Links{All: []string{"lo", "bond0.7", "br0", "onebr1"}, Connected: []string{"br0"}}); err != nil || !reflect.DeepEqual(links, want) {
 		t.Errorf("got the links %+v, %v, want %+v", links, err, want)
 	}
@@ -38,7 +42,19 @@ func TestInspectionScriptsRunInAShell(t *testing.T) {
 		t.Fatal(err)
 	}
 	mounts, err := host.Mounts(t.Context(), []string{link, missing})
-	if err != nil || mounts[link].Type != "proc" || mounts[missing].Type != "" {
+	if err != nil || mounts[link].Type != "proc" || mounts[link].Identity == "" || mounts[missing].Type != "" {
 		t.Errorf("got the mounts %+v, %v", mounts, err)
+	}
+	for _, sequence := range []string{"9", "10"} {
+		if err := os.WriteFile(filepath.Join(dir, "deployment."+sequence), []byte(sequence), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	deployments, err := host.Deployments(t.Context(), []string{missing, dir})
+	if want := map[string]string{missing: "", dir: "10"}; err != nil || !reflect.DeepEqual(deployments, want) {
+		t.Errorf("got the deployments %q, %v", deployments, err)
+	}
+	if addresses, err := host.Resolve(t.Context(), []string{"localhost"}); err != nil || !addresses["localhost"][0].IsLoopback() {
+		t.Errorf("got the addresses %v, %v", addresses, err)
 	}
 }

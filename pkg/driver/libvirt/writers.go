@@ -122,7 +122,7 @@ func parseWriters(lines []string) (Writers, error) {
 	}
 	for _, pid := range slices.Sorted(maps.Keys(processes)) {
 		switch {
-		case deploymentPattern.MatchString(processes[pid].command):
+		case deploymentPattern.MatchString(processes[pid].command) && !strings.Contains(processes[pid].command, scratchPrefix):
 			found.Deployments = append(found.Deployments, pid)
 		case slices.ContainsFunc(lineage(processes, pid), isOtherSession):
 			found.Sessions = append(found.Sessions, pid)

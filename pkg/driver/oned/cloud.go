@@ -37,18 +37,28 @@ func parseDatastores(payload string) (map[int]bool, error) {
 
 // CephPools returns the pools of the datastores on Ceph, sorted.
 func (c *Client) CephPools(ctx context.Context) ([]string, error) {
+	return c.poolsOfDatastores(ctx, func(pool, _ string) string { return cmp.Or(pool, defaultPool) })
+}
+
+// CephDataPools returns the erasure-coded pools that contain the data of the images in CephPools, sorted.
+func (c *Client) CephDataPools(ctx context.Context) ([]string, error) {
+	return c.poolsOfDatastores(ctx, func(_, dataPool string) string { return dataPool })
+}
+
+func (c *Client) poolsOfDatastores(ctx context.Context, choose func(pool, dataPool string) string) ([]string, error) {
 	answer, err := c.call(ctx, "one.datastorepool.info")
 	if err != nil {
 		return nil, err
 	}
 	type datastore struct {
-		Driver string `xml:"TM_MAD"`
-		Pool   string `xml:"TEMPLATE>POOL_NAME"`
+		Driver   string `xml:"TM_MAD"`
+		Pool     string `xml:"TEMPLATE>POOL_NAME"`
+		DataPool string `xml:"TEMPLATE>EC_POOL_NAME"`
 	}
 	pools := map[string]bool{}
 	err = parsePool(answer.Text(), "DATASTORE_POOL", "DATASTORE", func(d datastore) {
-		if d.Driver == "ceph" {
-			pools[cmp.Or(d.Pool, defaultPool)] = true
+		if pool := choose(d.Pool, d.DataPool); d.Driver == "ceph" && pool != "" {
+			pools[pool] = true
 		}
 	})
 	return slices.Sorted(maps.Keys(pools)), err

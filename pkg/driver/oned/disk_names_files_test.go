@@ -1,7 +1,6 @@
 package oned
 
 import (
-	"fmt"
 	"testing"
 )
 
@@ -31,10 +30,9 @@ func TestPersistentDiskIsFoundByEachOfItsNames(t *testing.T) {
 	}
 }
 
-func TestReadOnlyImageOnNFSIsPortable(t *testing.T) {
-	d := Details{DiskNames: []string{"disk.2", "/var/lib/one//datastores/1/5c1e"}, Needs: Needs{Images: []string{"one/one-1-7-0"}, NICs: []NIC{{MAC: "02:00:0a:00:00:05"}}}}
-	const cdrom = `<disk type='file' device='cdrom'><source file='/var/lib/one/datastores/1/5c1e'/><readonly/></disk>`
-	if domain, err := d.ReadDomain(7, fmt.Sprintf(ordinaryDomain, "", "", cdrom)); err != nil || len(domain.Unknown) > 0 {
-		t.Errorf("%v, %v", domain.Unknown, err)
+func TestImageOnNFSIsKnownWithoutItsDoubleSlash(t *testing.T) {
+	d := Details{DiskNames: []string{"disk.2", "/var/lib/one//datastores/1/5c1e"}}
+	if !d.IsImage("/var/lib/one/datastores/1/5c1e") || d.IsImage("/var/lib/one/datastores/1/5c1f") {
+		t.Error("it does not recognize exactly its own image")
 	}
 }

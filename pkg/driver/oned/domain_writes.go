@@ -22,7 +22,7 @@ func (r *domainReader) writingPart(e domainElement) string {
 		}
 	case "os":
 		path := strings.TrimSpace(e.child("nvram").Text)
-		if e.has("nvram") && !r.isOwn(path) && !strings.HasPrefix(path, libvirtState) {
+		if e.has("nvram") && !IsInDirectoryOf(r.vm, path) && !strings.HasPrefix(path, libvirtState) {
 			return "nvram"
 		}
 	case "commandline":

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +23,8 @@ type Needs struct {
 	WritesOutsideCeph bool
 	// Persistent are its disks that only it writes, and that users can detach and give to another VM.
 	Persistent []PersistentDisk
+	// CephAccess lists the ways in which its disks reach Ceph, each once.
+	CephAccess []CephAccess
 	// Drivers lists the TM_MAD of each disk.
 	Drivers   []string
 	Priority  int  // KEEPONE_PRIORITY. A higher one starts first
@@ -31,9 +34,29 @@ type Needs struct {
 	Topology Topology
 	// BootFiles means that its kernel or initrd comes from a files datastore, and so lies in its directory.
 	BootFiles bool
-	// Portable contains the words of KEEPONE_PORTABLE, see Part.
+	// Machine and CPUModel are OS/MACHINE and CPU_MODEL/MODEL. A change while the VM runs takes effect at its next start.
+	Machine, CPUModel string
+	// Portable contains the words of KEEPONE_PORTABLE, see Vouches.
 	Portable []string
 	Settings
+}
+
+// CephAccess is how a disk reaches Ceph. The disk keeps the values that its datastore had when the disk was created.
+type CephAccess struct {
+	Monitors string // CEPH_HOST
+	Login    CephLogin
+}
+
+// MonitorNames returns the names or addresses of the monitors, without their ports.
+func (a CephAccess) MonitorNames() []string {
+	var names []string
+	for entry := range strings.FieldsSeq(a.Monitors) {
+		if name, _, err := net.SplitHostPort(entry); err == nil {
+			entry = name
+		}
+		names = append(names, strings.Trim(entry, "[]"))
+	}
+	return names
 }
 
 // NIC is a network interface of a VM.
@@ -78,6 +101,8 @@ type vmTemplate struct {
 	Requirements string       `xml:"AUTOMATIC_REQUIREMENTS"`
 	Firmware     string       `xml:"OS>FIRMWARE"`
 	TPM          string       `xml:"TPM>MODEL"`
+	Machine      string       `xml:"OS>MACHINE"`
+	CPUModel     string       `xml:"CPU_MODEL>MODEL"`
 	PCI          []struct{}   `xml:"PCI"`
 	Disks        []vmDisk     `xml:"DISK"`
 	Raw          []rawSection `xml:"RAW"`
@@ -114,6 +139,7 @@ type vmDisk struct {
 	Target       string `xml:"TARGET"`
 	Attach       string `xml:"ATTACH"`
 	SystemDriver string `xml:"TM_MAD_SYSTEM"`
+	CephHost     string `xml:"CEPH_HOST"`
 	CephUser     string `xml:"CEPH_USER"`
 	CephKey      string `xml:"CEPH_KEY"`
 	CephConf     string `xml:"CEPH_CONF"`
@@ -140,6 +166,8 @@ func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
 		n.NICs = append(n.NICs, nic.NIC)
 	}
 	n.Topology = topologyOf(t.Topology, t.NUMANodes)
+	n.Machine = strings.TrimSpace(t.Machine)
+	n.CPUModel = strings.TrimSpace(t.CPUModel)
 	n.BootFiles = t.Kernel != "" || t.Initrd != ""
 	for _, text := range []string{t.Requirements, u.Requirements} {
 		if strings.TrimSpace(text) != "" {
@@ -149,6 +177,10 @@ func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
 	for _, d := range t.Disks {
 		if d.Driver != "" {
 			n.Drivers = append(n.Drivers, d.Driver)
+		}
+		access := CephAccess{Monitors: strings.TrimSpace(d.CephHost), Login: CephLogin{User: d.CephUser, Conf: d.CephConf, KeyFile: d.CephKey}}
+		if access != (CephAccess{}) && !slices.Contains(n.CephAccess, access) {
+			n.CephAccess = append(n.CephAccess, access)
 		}
 		if isYes(d.ReadOnly) {
 			continue

@@ -25,6 +25,8 @@ type Offer struct {
 	// Firmware and TPM are OS/FIRMWARE and TPM/MODEL of the host's template, or else of its cluster's. oned uses
 	// them for a VM that has none.
 	Firmware, TPM string
+	// FixesCPU means that EVC_MODE of its cluster replaces the CPU model of each VM.
+	FixesCPU bool
 	// Raw is what RAW of the host's template, or else of its cluster's, adds to each VM.
 	Raw  Raw
 	NUMA NUMA
@@ -139,6 +141,7 @@ func offerOf(host element) Offer {
 		RestartsAgent: host.child("TEMPLATE", agentRestartMark).Text == "yes",
 		Firmware:      vmDefault(host, "OS", "FIRMWARE"),
 		TPM:           vmDefault(host, "TPM", "MODEL"),
+		FixesCPU:      host.child("CLUSTER_TEMPLATE", "EVC_MODE").Text != "",
 		Raw:           parseRaw(vmDefault(host, "RAW")),
 		NUMA:          numaOf(share),
 		Attributes:    map[string][]string{},

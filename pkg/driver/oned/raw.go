@@ -35,6 +35,9 @@ var (
 	}
 )
 
+// IsHarmlessSetting reports whether a child of the element domain neither stores data nor belongs to one host.
+func IsHarmlessSetting(name string) bool { return slices.Contains(harmlessSettings, name) }
+
 // domainElement is an element of libvirt's domain XML.
 type domainElement struct {
 	XMLName  xml.Name
@@ -97,8 +100,17 @@ var harmlessOptions = []string{"-acpitable", "-cpu", "-fw_cfg", "-overcommit", "
 
 // onlyDescribesMachine reports whether a qemu:commandline consists of harmlessOptions with their values.
 func onlyDescribesMachine(commandLine domainElement) bool {
-	for pair := range slices.Chunk(commandLine.Children, 2) {
-		if !slices.Contains(harmlessOptions, pair[0].Value) {
+	var arguments []string
+	for _, argument := range commandLine.Children {
+		arguments = append(arguments, argument.Value)
+	}
+	return AreHarmlessOptions(arguments)
+}
+
+// AreHarmlessOptions reports whether some arguments of qemu only describe the machine, and add no device.
+func AreHarmlessOptions(arguments []string) bool {
+	for pair := range slices.Chunk(arguments, 2) {
+		if !slices.Contains(harmlessOptions, pair[0]) {
 			return false
 		}
 	}

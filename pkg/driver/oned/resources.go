@@ -16,6 +16,7 @@ type CephDatastore struct {
 	Name     string
 	IsSystem bool
 	Pool     string
+	DataPool string   // EC_POOL_NAME, or empty. With it, Pool has only the metadata of the images
 	Monitors string   // CEPH_HOST, which distinguishes Ceph clusters
 	Bridges  []string // the hosts that run Ceph's commands for it
 	Login    CephLogin
@@ -23,6 +24,17 @@ type CephDatastore struct {
 
 // CephLogin is how hosts connect to the Ceph of a datastore. Empty values stand for Ceph's defaults.
 type CephLogin struct{ User, Conf, KeyFile string }
+
+// Options returns the options with which ceph and rbd use the login.
+func (l CephLogin) Options() []string {
+	var options []string
+	for _, option := range [][2]string{{"--id", l.User}, {"--conf", l.Conf}, {"--keyfile", l.KeyFile}} {
+		if option[1] != "" {
+			options = append(options, option[0], option[1])
+		}
+	}
+	return options
+}
 
 // CephDatastores returns the enabled datastores with the transfer driver ceph.
 func (c *Client) CephDatastores(ctx context.Context) ([]CephDatastore, error) {
@@ -38,6 +50,7 @@ func (c *Client) CephDatastores(ctx context.Context) ([]CephDatastore, error) {
 		Type     int    `xml:"TYPE"`
 		State    int    `xml:"STATE"`
 		Pool     string `xml:"TEMPLATE>POOL_NAME"`
+		DataPool string `xml:"TEMPLATE>EC_POOL_NAME"`
 		Monitors string `xml:"TEMPLATE>CEPH_HOST"`
 		Bridges  string `xml:"TEMPLATE>BRIDGE_LIST"`
 		User     string `xml:"TEMPLATE>CEPH_USER"`
@@ -49,7 +62,7 @@ func (c *Client) CephDatastores(ctx context.Context) ([]CephDatastore, error) {
 		if d.Driver == "ceph" && d.State == stateReady {
 			all = append(all, CephDatastore{
 				ID: d.ID, Name: d.Name, IsSystem: d.Type == typeSystem, Pool: cmp.Or(d.Pool, defaultPool),
-				Monitors: d.Monitors, Bridges: strings.Fields(d.Bridges),
+				DataPool: d.DataPool, Monitors: d.Monitors, Bridges: strings.Fields(d.Bridges),
 				Login: CephLogin{User: d.User, Conf: d.Conf, KeyFile: d.KeyFile},
 			})
 		}

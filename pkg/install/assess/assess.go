@@ -1,4 +1,5 @@
-// Package assess reports what keepone could do for a cloud in which it is not installed. It only reads.
+// Package assess reports what keepone could do for a cloud in which it is not installed. It only reads, unless it is asked
+// for trial starts.
 //
 //	assess.go  the steps, and the verdict
 //	report.go  the result, which is also the JSON output
@@ -17,11 +18,14 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/install/adopt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/status"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // FrontEnd is the machine of a front-end. *adopt.Site implements it.
@@ -36,23 +40,32 @@ type FrontEnd interface {
 // knownVersions are the major versions of OpenNebula whose API and drivers keepone knows.
 var knownVersions = []string{"6", "7"}
 
+// Options selects what Run does.
+type Options struct {
+	// Try adds the trial starts. OnTrials then gets the number of those that are left.
+	Try      bool
+	OnTrials func(left int)
+}
+
 // assessment is a Report that is being written.
 type assessment struct {
 	Report
-	front FrontEnd
-	api   *oned.Client
-	hosts []*host // those with KVM
+	Options
+	front    FrontEnd
+	monitors []ceph.Monitor // of the Ceph clusters of the datastores
+	api      *oned.Client
+	hosts    []*host // those with KVM
 }
 
 // Run assesses a front-end and its cloud. It returns an error only if the machine can't be inspected at all. The report names
 // everything else that has failed.
-func Run(ctx context.Context, front FrontEnd) (Report, error) {
+func Run(ctx context.Context, front FrontEnd, options Options) (Report, error) {
 	fit, err := front.Fit(ctx)
 	if err != nil {
 		return Report{}, err
 	}
-	a := &assessment{front: front, Report: Report{
-		Schema:   status.Schema,
+	a := &assessment{Options: options, front: front, Report: Report{
+		Schema: status.Schema, Tried: options.Try,
 		FrontEnd: Machine{Name: fit.Host, System: fit.Release, Database: fit.Database, Bytes: fit.Bytes},
 		Hosts:    []Host{}, Obstacles: append([]string{}, fit.Obstacles...), Notes: append([]string{}, fit.Notes...),
 		Unchecked: append([]string{}, fit.Unchecked...),
@@ -61,6 +74,9 @@ func Run(ctx context.Context, front FrontEnd) (Report, error) {
 		a.missed("hosts, VMs and Ceph: %v", err)
 	}
 	a.Unchecked = append(a.Unchecked, "whether each host has a BMC that the other hosts can reach and log in to. The predictions assume that")
+	if !a.Try {
+		a.Unchecked = append(a.Unchecked, "whether the other hosts can start each VM. The predictions assume that. `keepone assess --try` runs trial starts")
+	}
 	switch {
 	case len(a.Obstacles) > 0:
 		a.Verdict = NeedsChanges
@@ -96,16 +112,20 @@ func (a *assessment) readCloud(ctx context.Context) error {
 	}
 	a.inspectHosts(ctx, offers)
 	a.surveyCeph(ctx, datastores)
-	cloud := restart.Unmanaged{Cloud: snapshot, Hosts: offers, Reach: a.reach, Silent: map[int]bool{}, CephStops: map[int]string{}}
+	cloud := restart.Unmanaged{
+		Cloud: snapshot, Hosts: offers, Reach: a.reach, Silent: map[int]bool{}, Ceph: ceph.Layout{Monitors: a.monitors}, OnTrials: a.OnTrials,
+		Site: protection.Unmanaged{CephStops: map[int]string{}, Machines: map[int]core.NodeSpec{}, HasTried: a.Try},
+	}
 	for _, h := range a.hosts {
 		cloud.Silent[h.ID] = h.failure != nil
-		cloud.CephStops[h.ID] = h.cephStops
+		cloud.Site.CephStops[h.ID] = h.cephStops
+		cloud.Site.Machines[h.ID] = h.machine
 	}
-	protection, err := cloud.Protection(ctx)
+	predicted, err := cloud.Protection(ctx)
 	if err != nil {
 		return err
 	}
-	a.addHosts(offers, protection)
+	a.addHosts(offers, predicted)
 	a.checkNodes()
 	return nil
 }
@@ -137,10 +157,10 @@ func (a *assessment) connect(ctx context.Context) error {
 }
 
 // addHosts enters each host with its VMs that are meant to run.
-func (a *assessment) addHosts(offers []oned.Offer, protection opennebula.ProtectionReport) {
-	a.VMs = protection.Summary.VMs
+func (a *assessment) addHosts(offers []oned.Offer, predicted opennebula.ProtectionReport) {
+	a.VMs = predicted.Summary.VMs
 	withoutRoom := map[int]int{}
-	for _, h := range protection.Hosts {
+	for _, h := range predicted.Hosts {
 		withoutRoom[h.ID] = h.WithoutRoom
 	}
 	byName := func(a, b oned.Offer) int { return terminal.CompareNames(a.Name, b.Name) }
@@ -153,7 +173,7 @@ func (a *assessment) addHosts(offers []oned.Offer, protection opennebula.Protect
 				shown.Ceph = h.ceph
 			}
 		}
-		for _, vm := range protection.VMs {
+		for _, vm := range predicted.VMs {
 			if vm.Host == offer.Name && vm.Protection != opennebula.ProtectionNotRunning {
 				shown.Counts.Add(vm.Protection)
 				shown.VMs = append(shown.VMs, VM{ID: vm.ID, Name: vm.Name, Protection: vm.Protection, Target: vm.Target, Reasons: vm.Reasons})

@@ -128,6 +128,8 @@ func (s *site) Run(_ context.Context, argv ...string) (string, error) {
 		out += cephOutputBegins + "\n" + s.cephResponse(query[1])
 	case strings.Contains(script, "os-release"):
 		out += "keepone-system Ubuntu\nkeepone-release " + s.release + "\nkeepone-name " + host + ".example.org\nkeepone-bmc yes"
+	case strings.Contains(script, "keepone-stamp"):
+		out += "keepone-link lo\nkeepone-stamp 1"
 	case strings.Contains(script, "dumpxml"):
 		out += "keepone-domains " + packed("<domain><name>one-"+host[1:]+"</name></domain>")
 	}
@@ -180,7 +182,7 @@ func TestVerdicts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
 			row.change(s)
-			found, err := Run(t.Context(), s)
+			found, err := Run(t.Context(), s, Options{})
 			var text strings.Builder
 			if err := errors.Join(err, found.Text(&text, terminal.Style{})); err != nil {
 				t.Fatal(err)
@@ -196,7 +198,7 @@ func TestVerdicts(t *testing.T) {
 
 func TestOnlyReads(t *testing.T) {
 	s := newSite(t)
-	if _, err := Run(t.Context(), s); err != nil {
+	if _, err := Run(t.Context(), s, Options{}); err != nil {
 		t.Fatal(err)
 	}
 	reading := regexp.MustCompile(`^one\.\w+\.(info|infoextended|monitoring|version)$`)

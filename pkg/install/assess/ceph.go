@@ -43,6 +43,7 @@ func (a *assessment) surveyCeph(ctx context.Context, datastores []oned.CephDatas
 			isComplete = false
 			continue
 		}
+		a.monitors = append(a.monitors, survey.Layout.Monitors...)
 		var inspected []core.NodeSpec
 		for _, h := range a.hosts {
 			if h.failure == nil {
@@ -96,10 +97,12 @@ func (a *assessment) readSurvey(ctx context.Context, login oned.CephLogin, datas
 		if d.Login != login {
 			continue
 		}
-		if !slices.ContainsFunc(layout.Pools, func(p ceph.Pool) bool { return p.Name == d.Pool }) {
-			return ceph.Survey{}, fmt.Errorf("a datastore uses the pool %q, which Ceph does not list", d.Pool)
+		for _, pool := range []string{d.Pool, cmp.Or(d.DataPool, d.Pool)} {
+			if !slices.ContainsFunc(layout.Pools, func(p ceph.Pool) bool { return p.Name == pool }) {
+				return ceph.Survey{}, fmt.Errorf("a datastore uses the pool %q, which Ceph does not list", pool)
+			}
+			survey.Uses = append(survey.Uses, ceph.Use{Pool: pool})
 		}
-		survey.Uses = append(survey.Uses, ceph.Use{Pool: d.Pool})
 	}
 	return survey, nil
 }
@@ -141,11 +144,5 @@ func (a *assessment) readLayout(ctx context.Context, host string, login oned.Cep
 }
 
 func cephCommand(login oned.CephLogin, command string) []string {
-	argv := []string{"ceph", "--connect-timeout", "5", "--format", "json"}
-	for _, option := range [][2]string{{"--id", login.User}, {"--conf", login.Conf}, {"--keyfile", login.KeyFile}} {
-		if option[1] != "" {
-			argv = append(argv, option[0], option[1])
-		}
-	}
-	return append(argv, strings.Fields(command)...)
+	return slices.Concat([]string{"ceph", "--connect-timeout", "5", "--format", "json"}, login.Options(), strings.Fields(command))
 }

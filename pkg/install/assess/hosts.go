@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -48,7 +49,11 @@ for path in /dev/ipmi0 /sys/firmware/dmi/entries/38-0; do [ ! -e $path ] || echo
 // staying in the background. timeout stops it also if the connection to the front-end is lost.
 func (a *assessment) onHost(ctx context.Context, name, script string) ([]byte, error) {
 	login := ssh.AsOneadmin(name, script, "ControlPath=none", "UpdateHostKeys=no")
-	out, err := a.front.Run(ctx, append([]string{"timeout", "25"}, login...)...)
+	timeout := 25 * time.Second
+	if deadline, has := ctx.Deadline(); has {
+		timeout = max(timeout, time.Until(deadline))
+	}
+	out, err := a.front.Run(ctx, append([]string{"timeout", fmt.Sprintf("%.0f", timeout.Seconds())}, login...)...)
 	return []byte(out), err
 }
 

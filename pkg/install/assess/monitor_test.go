@@ -26,7 +26,7 @@ func (s monitorOnFrontEnd) Run(ctx context.Context, argv ...string) (string, err
 }
 
 func TestOnlyMonitorOnTheFrontEndIsAnObstacle(t *testing.T) {
-	found, err := Run(t.Context(), monitorOnFrontEnd{newSite(t)})
+	found, err := Run(t.Context(), monitorOnFrontEnd{newSite(t)}, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ type Report struct {
 	Notes      []string                    `json:"notes"`      // what to know before an installation
 	Unchecked  []string                    `json:"unchecked"`  // what was not checked, and why
 	Incomplete bool                        `json:"incomplete"` // a check has failed, so parts of the report are missing
+	Tried      bool                        `json:"tried"`      // the predictions include trial starts
 	VMs        opennebula.ProtectionCounts `json:"vms"`        // number of running VMs with each protection that keepone would give
 	Hosts      []Host                      `json:"hosts"`      // sorted by name
 }

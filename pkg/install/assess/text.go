@@ -94,5 +94,8 @@ func (r Report) conclusion() string {
 	if r.VMs.BMCOnly > 0 {
 		text += fmt.Sprintf(" %d of those would stay down after a pulled plug.", r.VMs.BMCOnly)
 	}
+	if r.Tried {
+		return text + " The trial starts have changed no VM."
+	}
 	return text + " Nothing was changed."
 }

@@ -43,6 +43,7 @@ func Register(d *plugin.Daemon) {
 // accessOf returns the real containers and the hypervisor of a daemon.
 func accessOf(d *plugin.Daemon) *access.Daemon {
 	crashLog := &libvirt.CrashLog{}
+	d.WhenCurrent(crashLog.FollowGuests)
 	a := &access.Daemon{
 		Server: d.Requests, FrontEnds: frontEndsOf(d), OwnView: d.View, IsOff: d.Power.IsOff,
 		IsPlanActive: func(state *core.State) bool {

@@ -21,6 +21,7 @@ type hostLoss struct {
 	ofDevice    []opennebula.Reason // why no fence device could prove the host off
 	ifUnplugged []opennebula.Reason
 	isCritical  bool // see opennebula.ProtectionSummary
+	spec        core.NodeSpec
 }
 
 // assessHost returns the host without its VMs. obstacle is that of its storage fence.
@@ -32,6 +33,7 @@ func (in *Input) assessHost(h Host, obstacle opennebula.FenceObstacle) (*hostLos
 		Heartbeats: heartbeatsOf(h.Machine), FreeMemory: h.Free.Memory << 10, Memory: h.Memory << 10,
 		Fencing: []opennebula.FenceMethod{}, Reasons: []opennebula.Reason{},
 	}}
+	loss.spec = in.specOf(h)
 	if in.Unmanaged != nil {
 		loss.always = in.Unmanaged.whyNoRestart(h, loss.Name)
 		loss.Reasons = append(loss.Reasons, loss.always...)
@@ -228,7 +230,7 @@ func (in *Input) whyDatastoresStop(machine core.NodeName) string {
 	survey := in.Ceph
 	survey.Uses = nil
 	setup, _ := opennebula.Restarts(&in.Snapshot.State, in.Service)
-	for _, pool := range setup.Pools {
+	for _, pool := range slices.Concat(setup.Pools, setup.DataPools) {
 		survey.Uses = append(survey.Uses, ceph.Use{Pool: pool})
 	}
 	return survey.Recovery(*in.Snapshot.State.Spec.Machine(machine)).Never

@@ -1,10 +1,10 @@
 package protection
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
-	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 )
 
 const (
@@ -32,8 +32,10 @@ const (
 // Hypervisor is a host as the front-end reaches it.
 type Hypervisor interface {
 	Dump(ctx context.Context, vms []int) (map[int]string, error)
+	Deployments(ctx context.Context, directories []string) (map[string]string, error)
 	Mounts(ctx context.Context, files []string) (map[string]libvirt.Mount, error)
-	Links(context.Context) (libvirt.Links, error)
+	Resolve(ctx context.Context, names []string) (map[string][]netip.Addr, error)
+	Describe(context.Context) (libvirt.Description, error)
 	KernelBoot(context.Context) (string, error)
 }
 
@@ -51,7 +53,9 @@ type Inspector struct {
 
 // Inspection is what the host of a VM has shown. The zero value means that nothing ties the VM to its host.
 type Inspection struct {
-	Unknown []oned.Part
+	StandIn trial.StandIn
+	// Monitors contains the addresses of each oned.CephAccess of the VM.
+	Monitors [][]netip.Addr
 	// WritesOutside names a part through which it may write outside of Ceph, or is empty.
 	WritesOutside string
 	KeepsLocks    bool   // an NFS server would keep the locks of the dead host on its disks
@@ -63,29 +67,28 @@ type Inspection struct {
 
 // Inspected is the result of Inspect, by the IDs of VMs and hosts.
 type Inspected struct {
-	VMs   map[int]Inspection
-	Links map[int]libvirt.Links
+	VMs    map[int]Inspection
+	Links  map[int]libvirt.Links
+	Stamps map[int]string // see libvirt.Description
 
 	identities map[string]identity // by the name of the host
 }
 
 // hostResult is what one host has responded.
 type hostResult struct {
-	domains  map[int]Inspection
-	links    *libvirt.Links // nil if they were not read
-	identity identity
+	domains     map[int]Inspection
+	description *libvirt.Description // nil if it was not read
+	identity    identity
 }
 
-// Inspect reads each host that is up. It reads their links only if some VM has a network.
+// Inspect reads each host that is up.
 func (i *Inspector) Inspect(ctx context.Context, f Forecast) Inspected {
 	ctx, cancel := clock.WithTimeout(ctx, inspectionTimeout)
 	defer cancel()
 	onHost := map[int][]VM{}
-	hasNetworks := false
 	for _, vm := range f.VMs {
 		if vm.State == oned.StateActive && !vm.NoRestart {
 			onHost[vm.HostID] = append(onHost[vm.HostID], vm)
-			hasNetworks = hasNetworks || len(vm.Details.Needs.NICs) > 0
 		}
 	}
 	hosts := slices.DeleteFunc(slices.Clone(f.Hosts), func(h Host) bool { return !h.HasLibvirt() || (h.Machine.Name != "" && h.Machine.State != hoststate.Up) })
@@ -96,32 +99,33 @@ func (i *Inspector) Inspect(ctx context.Context, f Forecast) Inspected {
 	for range hostsAtOnce {
 		workers.Go(ctx, func(ctx context.Context) {
 			for at := int(next.Add(1)) - 1; at < len(hosts); at = int(next.Add(1)) - 1 {
-				results[at] = i.inspectHost(ctx, hosts[at], onHost[hosts[at].ID], hasNetworks)
+				results[at] = i.inspectHost(ctx, hosts[at], onHost[hosts[at].ID], len(onHost) > 0)
 			}
 		})
 	}
 	workers.Wait()
 	i.domains = map[int]Inspection{}
 	i.identities = map[string]identity{}
-	links := map[int]libvirt.Links{}
+	found := Inspected{VMs: i.domains, Links: map[int]libvirt.Links{}, Stamps: map[int]string{}, identities: i.identities}
 	for at, result := range results {
 		i.identities[hosts[at].Name] = result.identity
 		maps.Copy(i.domains, result.domains)
-		if result.links != nil {
-			links[hosts[at].ID] = *result.links
+		if result.description != nil {
+			found.Links[hosts[at].ID] = result.description.Links
+			found.Stamps[hosts[at].ID] = result.description.Stamp
 		}
 	}
-	return Inspected{VMs: i.domains, Links: links, identities: i.identities}
+	return found
 }
 
-func (i *Inspector) inspectHost(ctx context.Context, h Host, vms []VM, readsLinks bool) hostResult {
+func (i *Inspector) inspectHost(ctx context.Context, h Host, vms []VM, cloudHasVMs bool) hostResult {
 	hypervisor := i.Reach(h.Name)
 	result := hostResult{domains: map[int]Inspection{}, identity: i.identify(ctx, h.Name, hypervisor)}
 	var due []VM
 	for _, vm := range vms {
 		last := i.domains[vm.ID]
 		// A doubt is read again each time, so that a repair shows at once.
-		isSettled := last.Failure == "" && !last.KeepsLocks && len(unvouched(last.Unknown, vm)) == 0
+		isSettled := last.Failure == "" && !last.KeepsLocks && len(unvouched(last.StandIn.Untried, vm)) == 0
 		if isSettled && last.of == configurationOf(vm) && clock.Since(ctx, last.at) < i.lifetime {
 			result.domains[vm.ID] = last
 		} else {
@@ -140,9 +144,9 @@ func (i *Inspector) inspectHost(ctx context.Context, h Host, vms []VM, readsLink
 		one.of, one.at = configurationOf(vm), clock.Now(ctx)
 		result.domains[vm.ID] = one
 	}
-	if readsLinks && err == nil {
-		if links, err := hypervisor.Links(ctx); err == nil {
-			result.links = &links
+	if cloudHasVMs && err == nil {
+		if description, err := hypervisor.Describe(ctx); err == nil {
+			result.description = &description
 		}
 	}
 	return result
@@ -153,66 +157,8 @@ func configurationOf(vm VM) string {
 	return fmt.Sprint(vm.HostID, vm.Details.Last().Run.Unix(), vm.Details.Needs)
 }
 
-func unvouched(parts []oned.Part, vm VM) []oned.Part {
-	return slices.DeleteFunc(slices.Clone(parts), func(p oned.Part) bool { return vm.Details.Needs.Vouches(p.Name) })
-}
-
-// inspectVMs returns the result for each of the VMs that runs on a host.
-func inspectVMs(ctx context.Context, hypervisor Hypervisor, host oned.Offer, vms []VM) (map[int]Inspection, error) {
-	var ids []int
-	for _, vm := range vms {
-		ids = append(ids, vm.ID)
-	}
-	dumps, err := hypervisor.Dump(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	domains := map[int]oned.Domain{}
-	var files []string
-	for _, vm := range vms {
-		if dumps[vm.ID] == "" {
-			continue
-		}
-		if domains[vm.ID], err = vm.Details.ReadDomain(vm.ID, dumps[vm.ID]); err != nil {
-			return nil, err
-		}
-		if domain := domains[vm.ID]; vmstate.NeedsCopy(*vm.Details, host) { // keepone puts that file on the new host
-			domain.Files = slices.DeleteFunc(domain.Files, func(file string) bool { return file == domain.Variables })
-			domains[vm.ID] = domain
-		}
-		files = append(files, domains[vm.ID].Files...)
-	}
-	mounts, err := hypervisor.Mounts(ctx, files)
-	found := map[int]Inspection{}
-	for vm, domain := range domains {
-		one := Inspection{Unknown: domain.Unknown, WritesOutside: domain.WritesOutside}
-		if slices.Contains(domain.Files, domain.Variables) { // they are not known to be on its host alone
-			one.WritesOutside = cmp.Or(one.WritesOutside, "nvram")
-		}
-		for _, file := range domain.Files {
-			one.addFile(file, mounts[file])
-		}
-		found[vm] = one
-	}
-	return found, err
-}
-
-// sharedFileSystems let another host open a file once its writer is dead.
-var sharedFileSystems = []string{libvirt.BlockDevice, "ceph", "fuse.ceph-fuse", "fuse.glusterfs", "gfs2", "ocfs2"}
-
-func (i *Inspection) addFile(file string, mount libvirt.Mount) {
-	isNFS := mount.Type == "nfs" || mount.Type == "nfs4"
-	hasLocalLocks := slices.ContainsFunc(mount.Options, func(option string) bool {
-		return option == "nolock" || option == "local_lock=all" || option == "local_lock=posix"
-	})
-	switch {
-	case slices.Contains(sharedFileSystems, mount.Type), isNFS && hasLocalLocks:
-	case mount.Type == "nfs": // version 3 has no lease
-		i.KeepsLocks = true
-	case isNFS: // the locks expire with the dead host's lease, and the restart keeps trying until then
-	default:
-		i.Unknown = append(i.Unknown, oned.Part{Name: "file", Detail: file + " on " + cmp.Or(mount.Type, "an unknown file system")})
-	}
+func unvouched(parts []trial.Part, vm VM) []trial.Part {
+	return slices.DeleteFunc(slices.Clone(parts), func(p trial.Part) bool { return vm.Details.Needs.Vouches(p.Name) })
 }
 
 // reasons returns what certainly keeps a VM down, and what may.
@@ -225,7 +171,7 @@ func (i Inspection) reasons(vm VM) (obstacles, doubts []opennebula.Reason) {
 		return obstacles, because(opennebula.ReasonNotInspected, i.Failure, "if that lasts, check libvirt on the host and the front-end's login there")
 	}
 	var texts, names []string
-	for _, part := range unvouched(i.Unknown, vm) {
+	for _, part := range unvouched(i.StandIn.Untried, vm) {
 		if !slices.Contains(names, part.Name) {
 			names = append(names, part.Name)
 			texts = append(texts, core.Truncate(part.String(), maxDetail))
@@ -234,6 +180,6 @@ func (i Inspection) reasons(vm VM) (obstacles, doubts []opennebula.Reason) {
 	if len(names) == 0 {
 		return obstacles, nil
 	}
-	return obstacles, because(opennebula.ReasonUnknownPart, "keepone can't tell whether this works on another host: "+strings.Join(texts[:min(len(texts), maxNamed)], ", "),
+	return obstacles, because(opennebula.ReasonUnknownPart, "a trial start can't show whether this works on another host: "+strings.Join(texts[:min(len(texts), maxNamed)], ", "),
 		fmt.Sprintf("if it does, add %q to KEEPONE_PORTABLE in its template", core.Truncate(strings.Join(names, ", "), maxDetail)))
 }

@@ -3,6 +3,7 @@ package protection
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"reflect"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 // fakeHypervisor runs each VM with the same devices.
@@ -41,8 +43,16 @@ func (h *fakeHypervisor) Mounts(_ context.Context, files []string) (map[string]l
 	return all, nil
 }
 
-func (h *fakeHypervisor) Links(context.Context) (libvirt.Links, error) {
-	return libvirt.Links{All: []string{"lo"}}, h.linksErr
+func (h *fakeHypervisor) Describe(context.Context) (libvirt.Description, error) {
+	return libvirt.Description{Links: libvirt.Links{All: []string{"lo"}}, Stamp: "first"}, h.linksErr
+}
+
+func (h *fakeHypervisor) Deployments(context.Context, []string) (map[string]string, error) {
+	return nil, nil
+}
+
+func (h *fakeHypervisor) Resolve(context.Context, []string) (map[string][]netip.Addr, error) {
+	return nil, nil
 }
 
 func (h *fakeHypervisor) KernelBoot(context.Context) (string, error) {
@@ -78,6 +88,7 @@ func TestOnlyWhatIsUnderstoodIsProtected(t *testing.T) {
 		"share not mounted":   {fakeHypervisor{devices: file, mount: "ext4 rw"}, "", "unknown unknown-part"},
 		"NFS 3":               {fakeHypervisor{devices: file, mount: "nfs local_lock=none"}, "", "unprotected nfs-locks"},
 		"NFS 3, local locks":  {fakeHypervisor{devices: file, mount: "nfs rw,local_lock=all"}, "", "protected"},
+		"its host serves NFS": {fakeHypervisor{devices: file, mount: "nfs4 clientaddr=10.0.0.1,addr=10.0.0.1"}, "", "unknown unknown-part"},
 		"NFS 4":               {fakeHypervisor{devices: file, mount: "nfs4 local_lock=none"}, "", "protected"},
 	} {
 		in := healthyInput()
@@ -90,6 +101,19 @@ func TestOnlyWhatIsUnderstoodIsProtected(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestProtectionNeedsAPassedTrialOnEachTarget(t *testing.T) {
+	for want, result := range map[string]libvirt.TrialResult{
+		"keepone has not finished a trial start on b yet":  {},
+		"keepone can't prepare a trial start on b: no key": {Outcome: libvirt.TrialInconclusive, Text: "no key"},
+	} {
+		in := healthyInput()
+		in.Forecast.VMs[0].IfCutOff.Trial = result
+		if vm := assess(t, in).VMs[0]; vm.Protection != opennebula.ProtectionUnknown || vm.Reasons[0].Text != want {
+			t.Errorf("got %+v, want %q", vm, want)
 		}
 	}
 }

@@ -31,6 +31,8 @@ type Config struct {
 	Read func(context.Context, core.ServiceName) (opennebula.ProtectionReport, error)
 	// ListVMs returns the short form of the VMs of a front-end on this node.
 	ListVMs func(context.Context, core.ServiceName) ([]oned.VM, error)
+	// HasNews reports whether a trial has had another result since the last reading.
+	HasNews func(core.ServiceName) bool
 	// HasPlan reports whether a roll or a power plan is under way.
 	HasPlan func(*core.State) bool
 	Log     *slog.Logger
@@ -142,7 +144,7 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 	}
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
-	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service)
+	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service) || m.HasNews(service)
 	if age < last.rest || opennebula.IsRestarting(state, service, m.Cluster.Now()) {
 		return false
 	}

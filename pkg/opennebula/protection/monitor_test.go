@@ -60,7 +60,7 @@ func inFixture(t *testing.T, test func(*fixture)) {
 // start replaces the Monitor by one without memory, as a failover does.
 func (f *fixture) start() {
 	f.stop()
-	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, ListVMs: f.listVMs, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
+	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, ListVMs: f.listVMs, HasNews: func(core.ServiceName) bool { return false }, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { f.monitor.Run(ctx) })

@@ -77,7 +77,8 @@ func circumstancesOf(state *core.State, hosts []opennebula.HostProtection, hasPl
 // riskOf classifies a VM. Partial protection is a risk only if the storage fence is broken: a broken fence device has a
 // notification of its own, and the other causes are how the cluster was built.
 func (c circumstances) riskOf(vm opennebula.VMProtection) risk {
-	isExposed := vm.Protection == opennebula.ProtectionNone || hasKind(vm.Reasons, opennebula.ReasonStorageFenceBroken, opennebula.ReasonUnknownPart, opennebula.ReasonNotCopied)
+	isExposed := vm.Protection == opennebula.ProtectionNone ||
+		hasKind(vm.Reasons, opennebula.ReasonStorageFenceBroken, opennebula.ReasonUnknownPart, opennebula.ReasonNotCopied)
 	switch {
 	case vm.Protection == opennebula.ProtectionUnknown && !isExposed, vm.Protection == opennebula.ProtectionNotRunning:
 		return undecided

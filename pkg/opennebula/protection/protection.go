@@ -3,7 +3,9 @@
 //
 //	protection.go  the protection of each VM, and the summary; does no I/O
 //	host.go        what the loss of one host would mean; does no I/O
-//	inspect.go     reads the devices of VMs and the networks of hosts
+//	inspect.go     reads the hosts; domains.go reads the VMs on one of them
+//	trials.go      which trial starts are needed, and what a missing one means; does no I/O
+//	monitors.go    whether a disk could reach Ceph without its host; does no I/O
 //	links.go       which networks each host lacks; does no I/O
 //	identity.go    checks that a host is the machine that its name suggests
 //	store.go       the commands that store an inspection for the restart; does no I/O
@@ -19,10 +21,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/storagefence"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
@@ -52,9 +56,11 @@ type VM struct {
 
 // Outcome is the host on which a VM would start, or else the reason why it would wait.
 type Outcome struct {
-	Target string
-	Kind   opennebula.ReasonKind
-	Text   string
+	Target    string
+	Trial     libvirt.TrialResult // on Target
+	HasTrials bool                // the stored results contain the VM
+	Kind      opennebula.ReasonKind
+	Text      string
 }
 
 // Input is all that the protection of a front-end's VMs depends on.
@@ -67,18 +73,21 @@ type Input struct {
 	Inspected Inspected
 	// CopyFailures contains why the files of a VM were not copied from its host.
 	CopyFailures map[int]string
-	// Unmanaged replaces Service, Snapshot, Features and Ceph for a cloud that keepone does not run.
+	// Unmanaged replaces Service, Snapshot and Features for a cloud that keepone does not run.
 	Unmanaged *Unmanaged
 
 	// Assess sets these.
-	crashed      []int // the VMs that can't start after a crash
-	missed       []int // the VMs that a storage fence might not cover, sorted
-	missingLinks MissingLinks
+	crashed         []int // the VMs that can't start after a crash
+	missed          []int // the VMs that a storage fence might not cover, sorted
+	missingLinks    MissingLinks
+	hasTooManyKinds bool
 }
 
 // Unmanaged is what is known about a cloud without keepone. Its hosts are assumed to have a BMC and a storage fence.
 type Unmanaged struct {
-	CephStops map[int]string // why Ceph would accept no writes without a host, by its ID
+	CephStops map[int]string        // why Ceph would accept no writes without a host, by its ID
+	Machines  map[int]core.NodeSpec // the names and addresses of each host
+	HasTried  bool                  // otherwise each host is assumed to pass its trials
 }
 
 const (
@@ -95,6 +104,7 @@ func Assess(in Input) (opennebula.ProtectionReport, error) {
 		in.crashed = append(in.crashed, wait.VMs...)
 	}
 	in.missingLinks = MissingLinksOf(&in.Snapshot.State, in.Service)
+	in.hasTooManyKinds = trial.Of(&in.Snapshot.State, in.Service).IsCut
 	in.missed = in.Forecast.Missed(&in.Snapshot.State)
 	hosts := map[int]*hostLoss{}
 	for _, h := range in.Forecast.Hosts {
@@ -197,17 +207,20 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	if !hasKind(doubts, opennebula.ReasonNotInspected) {
 		doubts = append(doubts, in.doubtsAboutTargets(vm)...)
 	}
+	if !hasKind(doubts, opennebula.ReasonNotInspected) {
+		doubts = append(doubts, in.doubtsAboutTrials(vm)...)
+	}
 	doubts = slices.Concat(doubts, in.doubtsAboutPlacement(vm), in.doubtsAboutFrontEnd())
 	ofOutcome := in.reasonsOf(vm.IfPoweredOff)
 	if failure := in.CopyFailures[vm.ID]; failure != "" {
-		uncopied := because(opennebula.ReasonNotCopied, "keepone can't copy its UEFI variables or its kernel: "+failure,
+		uncopied := because(opennebula.ReasonNotCopied, "keepone can't copy its UEFI variables, its TPM or its kernel: "+failure,
 			"repair the cause. keepone tries again every 10 seconds")
 		doubts = append(doubts, uncopied...) // an earlier copy may be outdated
-		if hasKind(ofOutcome, opennebula.ReasonUEFI, opennebula.ReasonLocalFiles) {
+		if hasKind(ofOutcome, opennebula.ReasonUEFI, opennebula.ReasonTPM, opennebula.ReasonLocalFiles, opennebula.ReasonDoubtfulCopy) {
 			ofOutcome = uncopied
 		}
 	}
-	always := slices.Concat(ofOutcome, obstacles, in.linksThatTargetsLack(vm), host.always)
+	always := slices.Concat(ofOutcome, obstacles, in.linksThatTargetsLack(vm), in.monitorsLostWithHost(vm, host), host.always)
 	ifUnplugged := in.reasonsOf(unplugged)
 	if len(ifUnplugged) == 0 { // otherwise a repair of the host would not help
 		ifUnplugged = host.ifUnplugged
@@ -256,16 +269,13 @@ func invalidAttributes(vm VM) []opennebula.Reason {
 	return reasons
 }
 
-// doubtsAboutTargets returns a reason if a VM has a network, and the interfaces of its host or of a target are not known.
+// doubtsAboutTargets returns a reason if the VM's host or one of its targets has not responded to the inspection.
 func (in *Input) doubtsAboutTargets(vm VM) []opennebula.Reason {
-	if len(vm.Details.Needs.NICs) == 0 {
-		return nil
-	}
 	for i := range in.Forecast.Hosts {
 		h := &in.Forecast.Hosts[i]
 		isInvolved := h.ID == vm.HostID || h.Name == vm.IfPoweredOff.Target || h.Name == vm.IfCutOff.Target
 		if _, isRead := in.Inspected.Links[h.ID]; isInvolved && !isRead {
-			return because(opennebula.ReasonNotInspected, "keepone can't read the network interfaces of "+h.Name, in.adviceOnHosts())
+			return because(opennebula.ReasonNotInspected, "keepone can't read the interfaces and mounts of "+h.Name, in.adviceOnHosts())
 		}
 	}
 	return nil
@@ -313,10 +323,14 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 	switch o.Kind {
 	case opennebula.ReasonLocalDisks:
 		advice = "move it to a datastore on Ceph, or " + accept
-	case opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM:
+	case opennebula.ReasonPCI, opennebula.ReasonHostDevice:
 		advice = "remove the device, or " + accept
+	case opennebula.ReasonTPM:
+		advice = "keepone needs OpenNebula 7 and an emulated TPM of version 2 for a copy. Otherwise " + accept
 	case opennebula.ReasonUEFI, opennebula.ReasonLocalFiles:
-		advice = "use a system datastore on a shared file system, or " + accept
+		advice = "check that oneadmin can read the file there, or " + accept
+	case opennebula.ReasonTrialFailed:
+		advice = "repair that on at least one other host. keepone then repeats the trial"
 	case opennebula.ReasonOutsideCeph:
 		advice = "add a switched PDU as a fence device of its host, or move its disks to Ceph"
 	case opennebula.ReasonSharedDisk:
@@ -364,5 +378,5 @@ func hasKind(reasons []opennebula.Reason, kinds ...opennebula.ReasonKind) bool {
 // isTiedToHost reports whether the VM could not move in any cluster.
 func isTiedToHost(vm opennebula.VMProtection) bool {
 	return hasKind(vm.Reasons, opennebula.ReasonLocalDisks, opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM, opennebula.ReasonUEFI,
-		opennebula.ReasonLocalFiles, opennebula.ReasonNotCopied, opennebula.ReasonNFSLocks)
+		opennebula.ReasonLocalFiles, opennebula.ReasonNotCopied, opennebula.ReasonDoubtfulCopy, opennebula.ReasonNFSLocks)
 }

@@ -35,14 +35,17 @@ func healthyInput() *Input {
 			Machine: hoststate.Machine{Name: name, IsNode: true, State: hoststate.Up},
 		})
 	}
+	in.Inspected.Links = map[int]libvirt.Links{0: {}, 1: {}}
 	in.addVM("db")
 	return in
 }
 
+var startsOnB = Outcome{Target: "b", Trial: libvirt.TrialResult{Outcome: libvirt.TrialPassed}}
+
 func (in *Input) addVM(name string) *VM {
 	id := len(in.Forecast.VMs)
 	listed := oned.VM{ID: id, Name: name, State: oned.StateActive, LCM: oned.LCMRunning, Host: "a"}
-	in.Forecast.VMs = append(in.Forecast.VMs, VM{VM: listed, Details: &oned.Details{}, IfPoweredOff: Outcome{Target: "b"}, IfCutOff: Outcome{Target: "b"}})
+	in.Forecast.VMs = append(in.Forecast.VMs, VM{VM: listed, Details: &oned.Details{}, IfPoweredOff: startsOnB, IfCutOff: startsOnB})
 	return &in.Forecast.VMs[id]
 }
 

@@ -7,12 +7,19 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 )
 
 // Commands returns the commands that store what the restart has to know of an inspection. It leaves out the rows that are unchanged.
-func (in Inspected) Commands(state *core.State, service core.ServiceName, f Forecast) ([]core.Command, error) {
+func (in Inspected) Commands(state *core.State, service core.ServiceName, f Forecast, tried trial.Results) ([]core.Command, error) {
+	storeTrials := func(state *core.State, service core.ServiceName, _ Forecast) (core.Command, error) {
+		if len(tried.Kinds) == 0 && len(trial.Of(state, service).Kinds) == 0 {
+			return nil, nil
+		}
+		return opennebula.PutOfService(state, trial.Table, service, tried, false)
+	}
 	var all []core.Command
-	for _, store := range []func(*core.State, core.ServiceName, Forecast) (core.Command, error){in.storeForeignHosts, in.storeWrites, in.storeMissingLinks} {
+	for _, store := range []func(*core.State, core.ServiceName, Forecast) (core.Command, error){in.storeForeignHosts, in.storeWrites, in.storeMissingLinks, storeTrials} {
 		command, err := store(state, service, f)
 		if err != nil {
 			return nil, err

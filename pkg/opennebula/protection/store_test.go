@@ -9,12 +9,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 )
 
 // store applies the commands of the input's inspection to its State.
 func store(t *testing.T, in *Input) {
 	t.Helper()
-	commands, err := in.Inspected.Commands(&in.Snapshot.State, in.Service, in.Forecast)
+	commands, err := in.Inspected.Commands(&in.Snapshot.State, in.Service, in.Forecast, trial.Results{})
 	for _, command := range commands {
 		if err == nil {
 			in.Snapshot.State, err = core.Apply(in.Snapshot.State, core.Entry{Command: command})

@@ -107,6 +107,9 @@ func (snd *sender) send(ctx context.Context, state *core.State, s *decide.Invent
 	if decided.Command == vmstate.Migrate && !snd.hasFilesOn(ctx, s, vm, record, decided.Target) {
 		return nil
 	}
+	if (decided.Command == vmstate.Resume || decided.Command == vmstate.Retry) && !snd.hasRestoredState(ctx, s, vm) {
+		return nil
+	}
 	action := cloud.Action{VM: vm, Command: decided.Command, Seen: d}
 	if decided.Target != nil {
 		action.Target = decided.Target.ID

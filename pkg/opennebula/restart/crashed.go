@@ -38,10 +38,13 @@ func (w *crashWatcher) readCrashes(state *core.State, machines []hoststate.Machi
 	for _, m := range machines {
 		set.Readings[m.Name] = w.crashWatch.reading(m.Name)
 		for _, listed := range set.Readings[m.Name].Crashes {
-			crash := opennebula.Crash{VM: listed.VM, Machine: m.Name, At: listed.At, LacksMemory: listed.LacksMemory}
+			crash := opennebula.Crash{VM: listed.VM, Machine: m.Name, At: listed.At, LacksMemory: listed.LacksMemory, Fault: listed.Fault}
 			isKnown := containsCrash(set.Down, crash) || containsCrash(set.Closed, crash)
 			if listed.Since == libvirt.StillDown && listed.At.After(setup.CrashesSince) && !isKnown {
 				set.Fresh = append(set.Fresh, crash)
+			}
+			if listed.Since == libvirt.Survived && !isKnown && mayReportFaults(set.Closed, w.Cluster.Now()) {
+				set.Survived = append(set.Survived, crash)
 			}
 		}
 	}
@@ -81,7 +84,14 @@ func (r *recorder) storeCrashed(ctx context.Context, state *core.State, s *decid
 	}
 	row.Closed = slices.DeleteFunc(row.Closed, func(c opennebula.Crash) bool { return isForgotten(s, c) })
 	row.Waits = waitsOf(s, p, row.DownVMs())
-	return next, r.commitCrashed(ctx, state, row, crashReport(s, reported))
+	report := crashReport(s, reported)
+	if report == nil {
+		report = faultReport(s.Crashes.Survived)
+		row.Closed = append(row.Closed, closedFaults(s.Crashes.Survived, s.At)...)
+	} else if len(s.Crashes.Survived) > 0 { // a command has room for one event
+		next = max(next, paceWatch)
+	}
+	return next, r.commitCrashed(ctx, state, row, report)
 }
 
 func paceOf(d decide.Decision) pace {
@@ -94,6 +104,10 @@ func paceOf(d decide.Decision) pace {
 // isForgotten reports whether the machine of a closed crash will not list the VM as down for that crash again.
 func isForgotten(s *decide.Inventory, crash opennebula.Crash) bool {
 	reading := s.Crashes.Readings[crash.Machine]
+	if crash.Fault != "" {
+		isListed := slices.ContainsFunc(reading.Crashes, func(c libvirt.Crash) bool { return c.VM == crash.VM && c.At.Equal(crash.At) })
+		return !isListed && s.At.Sub(crash.Noticed) > libvirt.FaultValid
+	}
 	if s.Now.Sub(reading.AskedAt) > decide.CrashesValid {
 		return s.Now.Sub(crash.At) > 2*libvirt.CrashValid
 	}
@@ -106,12 +120,7 @@ func crashReport(s *decide.Inventory, crashes []opennebula.Crash) *core.Event {
 	if len(crashes) == 0 {
 		return nil
 	}
-	var machines []string
-	for _, crash := range crashes {
-		machines = append(machines, string(crash.Machine))
-	}
-	slices.SortFunc(machines, terminal.CompareNames)
-	headline := fmt.Sprintf("%s crashed on %s", opennebula.NameCrashes(crashes), terminal.Names(slices.Compact(machines), "and"))
+	headline := fmt.Sprintf("%s crashed on %s", opennebula.NameCrashes(crashes), nameMachines(crashes))
 	them := "them"
 	if len(crashes) == 1 {
 		them = "it"
@@ -119,14 +128,30 @@ func crashReport(s *decide.Inventory, crashes []opennebula.Crash) *core.Event {
 	if crashes[0].LacksMemory {
 		headline += " for lack of memory"
 	}
+	if !slices.ContainsFunc(crashes, func(c opennebula.Crash) bool { return c.Fault != libvirt.GuestPanic }) {
+		headline += " after a panic of the guest"
+	}
 	if s.Crashes.Restarts {
 		headline += ", and keepone has restarted " + them
 	} else {
 		headline += ", and keepone leaves " + them + " off because of restart_crashed = false"
 	}
+	return crashEvent(headline, crashes[0])
+}
+
+func nameMachines(crashes []opennebula.Crash) string {
+	var machines []string
+	for _, crash := range crashes {
+		machines = append(machines, string(crash.Machine))
+	}
+	slices.SortFunc(machines, terminal.CompareNames)
+	return terminal.Names(slices.Compact(machines), "and")
+}
+
+func crashEvent(headline string, first opennebula.Crash) *core.Event {
 	facts := history.VMsCrashed.Facts()
 	facts.Summary = core.Truncate(terminal.Printable(headline), core.MaxText/2)
-	facts.Detail = opennebula.CrashAdvice(crashes[0])
+	facts.Detail = opennebula.CrashAdvice(first)
 	return &core.Event{Kind: core.EventCrash, Reason: facts.Summary, Facts: facts}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
-// This file moves the VMs that have UEFI variables or a kernel only on their host. The front-end has a copy of those files.
+// This file moves the VMs that have UEFI variables, a TPM or a kernel only on their host. The front-end has a copy of those files.
 
 // FileCopies reaches the copies.
 type FileCopies interface {
@@ -21,12 +21,15 @@ type FileCopies interface {
 	Copied(ctx context.Context, vms []int) (map[int]vmstate.HostFiles, error)
 	// Put writes the files of a VM to a host.
 	Put(ctx context.Context, vm int, host string) error
+	// Restore is Put for the VM's own host. It does nothing if that host may have a better state than the copy.
+	Restore(ctx context.Context, vm int, host string) error
 }
 
 const (
 	copiedTimeout = 5 * time.Second
 	// copiedValid is how long the list of copies is reused, because passes follow each other quickly.
-	copiedValid = 5 * time.Second
+	// It is shorter than a request of `keepone vm start` waits, which may have changed the list.
+	copiedValid = 2 * time.Second
 	// putWait is how long a pass waits for the files of a VM. UEFI variables arrive within that time.
 	putWait = time.Second
 	// putValid is how long the files on a host count as current. The VM could have run and changed them since.
@@ -98,13 +101,35 @@ func (r *cloudReader) readCopies(ctx context.Context, s *decide.Inventory) {
 	s.Storage.Copied = r.copies.copied
 }
 
-// hasFilesOn reports whether the files of a VM are on its new host. Otherwise it starts their transfer, which continues
-// after the pass. A host on which that fails does not get the VM, because OpenNebula would boot it with empty variables.
+// hasFilesOn reports whether the files of a VM are on its new host. A host on which their transfer fails does not get the VM,
+// because OpenNebula would boot it with an empty state.
 func (snd *sender) hasFilesOn(ctx context.Context, s *decide.Inventory, vm int, record *decide.Record, target *decide.Host) bool {
 	d := s.Details[vm]
 	if !vmstate.NeedsCopy(d, s.Host(d.Last().HostID).Offer) {
 		return true
 	}
+	isDone, err := snd.transfer(ctx, vm, target, snd.Files.Put)
+	if err != nil {
+		cause := "keepone can't put its files on " + target.Name + ": " + core.Truncate(err.Error(), decide.MaxReason)
+		record.RefusedHosts[target.ID] = decide.Refusal{At: clock.Now(ctx), Text: cause}
+	}
+	return isDone && err == nil
+}
+
+// hasRestoredState reports whether a VM may start on its own host. That host lacks the VM's state after a new installation, and
+// OpenNebula would replace the state that libvirt has kept through a reboot by an older one. A failure keeps no VM down,
+// because the host usually has everything.
+func (snd *sender) hasRestoredState(ctx context.Context, s *decide.Inventory, vm int) bool {
+	if !s.Storage.Copied[vm].HasState() {
+		return true
+	}
+	isDone, _ := snd.transfer(ctx, vm, s.Host(s.Details[vm].Last().HostID), snd.Files.Restore)
+	return isDone
+}
+
+// transfer reports whether the files of a VM have been sent to a host, and with which result. Otherwise it starts that work, which
+// continues after the pass.
+func (snd *sender) transfer(ctx context.Context, vm int, target *decide.Host, send func(context.Context, int, string) error) (isDone bool, err error) {
 	put := snd.puts.of(vm)
 	isOutdated := put != nil && isClosed(put.done) && (put.host != target.ID || clock.Since(ctx, put.ended) > putValid)
 	if put == nil || isOutdated {
@@ -114,19 +139,17 @@ func (snd *sender) hasFilesOn(ctx context.Context, s *decide.Inventory, vm int, 
 			defer close(put.done)
 			ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 			defer cancel()
-			put.err = snd.Files.Put(ctx, vm, target.Name)
+			put.err = send(ctx, vm, target.Name)
 			put.ended = clock.Now(ctx)
 		})
 		_, _ = clock.Wait(ctx, putWait, put.done)
 	}
 	if !isClosed(put.done) || put.host != target.ID {
-		return false
+		return false, nil
 	}
 	if put.err != nil {
-		snd.Log.Warn("can't put the files of a VM on its new host", "service", string(snd.Service), "vm", vm, "host", target.Name, "err", put.err)
-		cause := "keepone can't put its files on " + target.Name + ": " + core.Truncate(put.err.Error(), decide.MaxReason)
-		record.RefusedHosts[target.ID] = decide.Refusal{At: clock.Now(ctx), Text: cause}
+		snd.Log.Warn("can't put the files of a VM on a host", "service", string(snd.Service), "vm", vm, "host", target.Name, "err", put.err)
 		snd.puts.set(vm, nil)
 	}
-	return put.err == nil
+	return true, put.err
 }

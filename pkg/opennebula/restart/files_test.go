@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -29,6 +30,10 @@ func (w *world) Put(ctx context.Context, vm int, host string) error {
 		return errors.New("no space left on device")
 	}
 	return w.send(ctx, nil, fmt.Sprintf("put vm%d on %s", vm, host), func() {})
+}
+
+func (w *world) Restore(ctx context.Context, vm int, host string) error {
+	return w.send(ctx, nil, fmt.Sprintf("restore vm%d on %s", vm, host), func() {})
 }
 
 func (w *world) addVMWithUEFI() *worldVM {
@@ -68,6 +73,45 @@ func TestVMStartsOnlyOnAHostThatHasItsFiles(t *testing.T) {
 		w.wantStarted(vm, true)
 		if vm.Last().HostID != n3 {
 			t.Errorf("it runs on %s", vm.Last().Host)
+		}
+	})
+}
+
+// With FIRMWARE = "UEFI" libvirt keeps the variables on the host, whatever the datastore is.
+func TestWindowsMovesOnlyWithATrustedCopy(t *testing.T) {
+	for _, driver := range []string{"ceph", "shared", "qcow2", "fs_lvm"} {
+		for reason, copied := range map[string]vmstate.HostFiles{
+			"":                      {Variables: true, TPM: true},
+			"*UEFI variables are *": {TPM: true},
+			"*TPM is only on n1":    {Variables: true},
+			"*may be outdated*":     {Variables: true, TPM: true, Doubt: vmstate.CopyIsOutdated},
+			"*--drop-copy decides*": {Variables: true, TPM: true, Doubt: vmstate.CopyDiffers},
+		} {
+			t.Run(driver, func(t *testing.T) {
+				inWorld(t, func(w *world) {
+					vm := w.addVM("RUNNING", n1)
+					vm.Firmware, vm.TPM, vm.copied = "UEFI", "tpm-crb", copied
+					vm.Placements[0].Driver = driver
+					w.loseN1(time.Minute)
+					w.wantStarted(vm, reason == "")
+					if reason != "" {
+						w.wantReason(reason)
+					} else if !slices.Contains(w.sent, "put vm0 on n2") {
+						t.Errorf("with %s it has sent %q", driver, w.sent)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestStateIsRestoredBeforeAStartOnItsOwnHost(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVMWithUEFI()
+		w.watchCrashes()
+		w.change(time.Minute, func() { w.crash(vm, n1) })
+		if at := slices.Index(w.sent, "restore vm0 on n1"); at < 0 || !slices.Contains(w.sent[at:], "resume vm0") {
+			t.Errorf("it has sent %q", w.sent)
 		}
 	})
 }

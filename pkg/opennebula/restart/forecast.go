@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -95,8 +96,8 @@ func forecastAll(ctx context.Context, s *decide.Inventory) (protection.Forecast,
 		forecast.Hosts = append(forecast.Hosts, protection.Host{Offer: h.Offer, Machine: h.Machine, SharesNameOf: h.SharesNameOf})
 		poweredOff, cutOff := s.SimulateLoss(h)
 		for vm := range poweredOff {
-			ifPoweredOff[vm] = outcomeOf(poweredOff[vm])
-			ifCutOff[vm] = outcomeOf(cutOff[vm])
+			ifPoweredOff[vm] = outcomeOf(poweredOff[vm], s.Trials[vm])
+			ifCutOff[vm] = outcomeOf(cutOff[vm], s.Trials[vm])
 		}
 	}
 	for _, vm := range s.VMs {
@@ -135,10 +136,10 @@ func assumeMigrationsSucceed(s *decide.Inventory) {
 }
 
 // outcomeOf returns a decision as package protection needs it.
-func outcomeOf(d decide.Decision) protection.Outcome {
+func outcomeOf(d decide.Decision, tried *trial.Kind) protection.Outcome {
 	switch {
 	case d.Target != nil:
-		return protection.Outcome{Target: d.Target.Name}
+		return protection.Outcome{Target: d.Target.Name, Trial: tried.On(d.Target.ID), HasTrials: tried != nil}
 	case d.Outcome == decide.Waiting:
 		return protection.Outcome{Kind: cmp.Or(d.Kind, opennebula.ReasonOperator), Text: d.Reason}
 	}

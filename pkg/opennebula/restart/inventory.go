@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -23,6 +24,18 @@ type cloudReader struct {
 	selection selection
 	copies    knownCopies
 	rules     placementRules
+
+	trials    trial.ByVM
+	trialsRow string // from which trials was decoded
+}
+
+// readTrials decodes the results only when they have changed, because passes follow each other quickly.
+func (r *cloudReader) readTrials(state *core.State) trial.ByVM {
+	if row := state.Rows(trial.Table.Name)[string(r.Service)].Value; row != r.trialsRow {
+		r.trials = trial.Of(state, r.Service).ByVM()
+		r.trialsRow = row
+	}
+	return r.trials
 }
 
 // read returns OpenNebula's hosts and the short form of its VMs. With losses it may leave out the VMs that they don't concern.
@@ -32,6 +45,7 @@ func (r *cloudReader) read(ctx context.Context, state *core.State, machines []ho
 		Unconfirmed:  opennebula.UnconfirmedOf(state, r.Service),
 		MissingLinks: protection.MissingLinksOf(state, r.Service), Writes: opennebula.WritesOf(state, r.Service),
 	}
+	s.Trials = r.readTrials(state)
 	log := opennebula.RestartLogOf(state, r.Service)
 	s.Restarts = log.Counts(s.Instant())
 	s.NewestRestarts = log.Newest()

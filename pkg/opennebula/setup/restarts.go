@@ -29,6 +29,9 @@ func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, er
 	if setup.Pools, err = f.API.CephPools(ctx); err != nil {
 		return "", err
 	}
+	if setup.DataPools, err = f.API.CephDataPools(ctx); err != nil {
+		return "", err
+	}
 	if code, conf, err := f.Files.Exec(ctx, oned.User{}, readMonitorConf, nil); err == nil && code == 0 {
 		setup.MonitorPort = oned.MonitorPort(conf)
 	}
@@ -69,7 +72,7 @@ func describeSetup(old opennebula.Setup, had bool, setup opennebula.Setup, servi
 	switch {
 	case !had:
 		did = append(did, "Enabled the restart of the VMs of lost hosts.")
-	case !slices.Equal(old.Pools, setup.Pools) || old.MonitorPort != setup.MonitorPort:
+	case !slices.Equal(old.Pools, setup.Pools), !slices.Equal(old.DataPools, setup.DataPools), old.MonitorPort != setup.MonitorPort:
 		did = append(did, "Recorded the pools of OpenNebula's datastores and its monitoring port.")
 	}
 	usesFence := func(s opennebula.Setup) bool { return s.StorageFence && len(s.Pools) > 0 }

@@ -3,6 +3,7 @@
 //
 //	vmfiles.go  runs the commands in the front-end
 //	keeper.go   renews the copies
+//	key.go      the key for the copies of TPMs
 package vmfiles
 
 import (
@@ -15,13 +16,19 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmfiles/store"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // Client runs keepone-host in the container of a front-end, as root.
 type Client struct {
 	Run func(ctx context.Context, argv []string, in io.Reader) (code int, output string, err error)
+	// Settings returns the present settings of the store.
+	Settings func() Settings
 }
+
+// withSettings passes the first two lines of its input to a program as the settings. Arguments would show the key to all users.
+const withSettings = "read -r " + store.KeyVariable + "; read -r " + store.TurnVariable + "; export " + store.KeyVariable + " " + store.TurnVariable + `; exec "$0" "$@"`
 
 const (
 	program = "/usr/local/lib/keepone/keepone-host"
@@ -36,11 +43,13 @@ var ErrOutdated = errors.New("the front-end needs `keepone opennebula setup`")
 // run returns the rest of each line that begins with the ID of a VM.
 func (c Client) run(ctx context.Context, vms []int, args ...string) (map[int]string, error) {
 	const wrongUsage, notFound = 2, 127
-	var ids strings.Builder
+	var input strings.Builder
+	settings := c.Settings()
+	fmt.Fprintf(&input, "%x\n%s\n", settings.key, settings.turn)
 	for _, vm := range vms {
-		fmt.Fprintln(&ids, vm)
+		fmt.Fprintln(&input, vm)
 	}
-	code, output, err := c.Run(ctx, append([]string{program, "vm-files"}, args...), strings.NewReader(ids.String()))
+	code, output, err := c.Run(ctx, append([]string{"/bin/sh", "-c", withSettings, program, "vm-files"}, args...), strings.NewReader(input.String()))
 	switch {
 	case err != nil:
 		return nil, err
@@ -68,14 +77,48 @@ func (c Client) Copied(ctx context.Context, vms []int) (map[int]vmstate.HostFile
 			return nil, err
 		}
 		for vm, line := range lines {
-			kinds := strings.Fields(line)
-			copied[vm] = vmstate.HostFiles{
-				Variables: slices.Contains(kinds, "nvram"),
-				Kernel:    slices.Contains(kinds, "kernel") || slices.Contains(kinds, "initrd"),
-			}
+			copied[vm] = FilesOf(strings.Fields(line))
 		}
 	}
 	return copied, nil
+}
+
+// FilesOf reads the kinds of files and the doubt that package store reports for a VM.
+func FilesOf(words []string) vmstate.HostFiles {
+	var files vmstate.HostFiles
+	for _, word := range words {
+		switch word {
+		case store.KindVariables:
+			files.Variables = true
+		case store.KindTPM:
+			files.TPM = true
+		case store.KindKernel, store.KindInitrd:
+			files.Kernel = true
+		case store.Outdated:
+			files.Doubt = vmstate.CopyIsOutdated
+		case store.Differs:
+			files.Doubt = vmstate.CopyDiffers
+		}
+	}
+	return files
+}
+
+// Restore writes the state of a VM to its own host, unless that host has it.
+func (c Client) Restore(ctx context.Context, vm int, host string) error {
+	_, err := c.run(ctx, []int{vm}, "restore", host)
+	return err
+}
+
+// Trust lets some VMs start with their copies, whatever doubt there is.
+func (c Client) Trust(ctx context.Context, vms []int) error {
+	_, err := c.run(ctx, vms, "trust")
+	return err
+}
+
+// Drop deletes the copies of the state of some VMs, and lets them start without.
+func (c Client) Drop(ctx context.Context, vms []int) error {
+	_, err := c.run(ctx, vms, "drop")
+	return err
 }
 
 // Put writes the files of a VM to a host.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -31,9 +33,32 @@ type runKeeper struct {
 }
 
 func (s *Server) filesClient(service core.ServiceName) vmfiles.Client {
-	return vmfiles.Client{Run: func(ctx context.Context, argv []string, in io.Reader) (int, string, error) {
-		return s.FrontEnds.Run(ctx, service, oned.User{}, argv, in)
-	}}
+	return vmfiles.Client{
+		Run: func(ctx context.Context, argv []string, in io.Reader) (int, string, error) {
+			return s.FrontEnds.Run(ctx, service, oned.User{}, argv, in)
+		},
+		Settings: func() vmfiles.Settings { return vmfiles.SettingsOf(new(s.Cluster.State()), service) },
+	}
+}
+
+// workDecideCopies is the work of a holder that carries out StartVMsRequest.Copy.
+const workDecideCopies = "opennebula-decide-copies"
+
+// decideTimeout covers a round of renewals, which a decision waits for.
+const decideTimeout = time.Minute
+
+func (s *Server) decideCopiesHere(ctx context.Context, by string, ask opennebula.StartVMsRequest, _ func(string)) (struct{}, error) {
+	ctx, cancel := clock.WithTimeout(ctx, decideTimeout)
+	defer cancel()
+	decide := s.filesClient(ask.Service).Trust
+	if ask.Copy == opennebula.DropCopy {
+		decide = s.filesClient(ask.Service).Drop
+	}
+	if err := decide(ctx, ask.VMs); err != nil {
+		return struct{}{}, rpc.Refuse("no VM is started: %v", err)
+	}
+	s.Log.Info("an operator has decided about the copied state of VMs", "service", string(ask.Service), "vms", ask.VMs, "copy", string(ask.Copy), "by", by)
+	return struct{}{}, nil
 }
 
 func (s *Server) fileKeeper(state *core.State, service core.ServiceName) *vmfiles.Keeper {
@@ -57,11 +82,17 @@ func (s *Server) trackFiles(ctx context.Context, in *protection.Input) bool {
 		hosts[h.ID] = h
 	}
 	var vms []oned.VM
+	needsKey := false
 	for _, vm := range in.Forecast.VMs {
 		hasHost := vm.State == oned.StateActive || vm.State == oned.StatePoweroff || vm.State == oned.StateSuspended
-		if hasHost && !vm.NoRestart && vmstate.NeedsCopy(*vm.Details, hosts[vm.HostID].Offer) {
+		if files := vmstate.FilesToCopy(*vm.Details, hosts[vm.HostID].Offer); hasHost && !vm.NoRestart && files != (vmstate.HostFiles{}) {
 			vms = append(vms, vm.VM)
+			needsKey = needsKey || files.TPM
 		}
+	}
+	if needsKey {
+		// Without the key the copy fails, and that is reported.
+		_ = s.CommitChange(ctx, func(state *core.State) (core.Command, error) { return vmfiles.CreateKey(state, in.Service) })
 	}
 	keeper := s.fileKeeper(&in.Snapshot.State, in.Service)
 	hasCopied := keeper.Track(ctx, vms, func(host int) bool { return hosts[host].Machine.State == hoststate.Up })

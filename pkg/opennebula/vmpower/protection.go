@@ -20,6 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
@@ -44,7 +45,7 @@ type protectionServer struct {
 
 // Register adds the restart of VMs, and the readings of their protection, to a daemon.
 func (s *Server) Register(d *plugin.Daemon) {
-	d.WhenCurrent(s.KeepRestarting, s.keepFilesCurrent)
+	d.WhenCurrent(s.KeepRestarting, s.keepFilesCurrent, s.keepTrying)
 	p := s.newProtectionServer(d.Survey, s.IsPlanActive)
 	requests.Handle(s.Server, opennebula.MethodProtection, rpc.AccessRead, p.list)
 	d.Peers.Handle(peerProtection, p.servePeer)
@@ -61,7 +62,10 @@ func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, f
 
 func (s *Server) newProtectionServer(surveyCeph func(context.Context) (api.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
 	p := &protectionServer{Server: s, surveyCeph: surveyCeph, inspectors: map[core.ServiceName]*protection.Inspector{}}
-	p.monitor = protection.NewMonitor(protection.Config{Node: s.Node, Cluster: s.Cluster, Read: p.read, ListVMs: p.listVMs, HasPlan: hasPlan, Log: s.Log})
+	p.monitor = protection.NewMonitor(protection.Config{
+		Node: s.Node, Cluster: s.Cluster, Read: p.read, ListVMs: p.listVMs, HasPlan: hasPlan, Log: s.Log,
+		HasNews: func(service core.ServiceName) bool { return s.trialRunner(service).HasNews() },
+	})
 	return p
 }
 
@@ -146,6 +150,8 @@ func (p *protectionServer) reportHere(ctx context.Context, request opennebula.Pr
 	read := p.monitor.Report
 	if request.Watches {
 		read = p.monitor.Watch
+	} else {
+		p.trialRunner(request.Service).RetrySoon()
 	}
 	found, err := read(ctx, request.Service)
 	if request.OnlyHosts {
@@ -215,7 +221,8 @@ func (p *protectionServer) inspectHosts(ctx context.Context, restarter *restart.
 	}
 	in.Inspected = p.inspectors[service].Inspect(ctx, in.Forecast)
 	state := &in.Snapshot.State
-	commands, err := in.Inspected.Commands(state, service, in.Forecast)
+	tried := p.trialRunner(service).Update(trial.Of(state, service), in.Inspected.ForTrials(in.Forecast), state.MaxRowSize())
+	commands, err := in.Inspected.Commands(state, service, in.Forecast, tried)
 	if len(commands) == 0 || err != nil {
 		return err
 	}

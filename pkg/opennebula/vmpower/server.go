@@ -19,8 +19,9 @@ type Server struct {
 	Hypervisor libvirt.Exec // runs virsh on this node
 	Fencer     *hostfence.Server
 
-	stops stopMemories
-	files fileKeepers
+	stops  stopMemories
+	files  fileKeepers
+	trials trialRunners
 }
 
 // NewServer returns the restarts and shutdowns of one daemon.
@@ -38,5 +39,6 @@ func (s *Server) Handle() {
 	requests.HandleWork(s.Server, workListVMs, s.listVMsHere)
 	requests.HandleWork(s.Server, workPowerOffVMs, s.powerOffVMsHere)
 	requests.HandleWork(s.Server, workHypervisor, s.hypervisorHere)
+	requests.HandleWork(s.Server, workDecideCopies, s.decideCopiesHere)
 	requests.HandleWork(s.Server, workForecast, s.forecastHere)
 }

@@ -33,12 +33,29 @@ func (s *Server) startVMs(ctx context.Context, c requests.Caller, ask opennebula
 	if len(ask.VMs) == 0 || len(ask.VMs) > maxRequestedVMs || len(ask.Host) > maxHostName {
 		return opennebula.VMResults{}, rpc.Refuse("name 1 to %d VMs, and a host of up to %d bytes", maxRequestedVMs, maxHostName)
 	}
+	if err := s.decideCopies(ctx, c, ask); err != nil {
+		return opennebula.VMResults{}, err
+	}
 	madeAt := map[int]core.Time{}
 	err = s.CommitChange(ctx, func(state *core.State) (core.Command, error) { return s.addRequests(state, ask, c.Name, madeAt) })
 	if err != nil {
 		return opennebula.VMResults{}, err
 	}
 	return s.awaitStarts(ctx, service, madeAt, requests.NewProgress(ctx, send))
+}
+
+// decideCopies has the holder record the request's decision about the copies, if it has one.
+func (s *Server) decideCopies(ctx context.Context, c requests.Caller, ask opennebula.StartVMsRequest) error {
+	switch why := s.whyNoStart(new(s.Cluster.State()), ask.Service); {
+	case ask.Copy == "":
+		return nil
+	case ask.Copy != opennebula.UseCopy && ask.Copy != opennebula.DropCopy:
+		return rpc.Refuse("the decision about the copy must be %q or %q", opennebula.UseCopy, opennebula.DropCopy)
+	case why != "":
+		return rpc.Refuse("no VM is started: %s", why)
+	}
+	_, err := requests.Ask[struct{}](ctx, s.Server, c, s.RunningFrontEnds()[ask.Service], workDecideCopies, ask, func(string) {})
+	return err
 }
 
 // whyNoStart returns why the holder would not carry out a request now, or "".

@@ -3,6 +3,7 @@ package vmstate
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -19,11 +20,28 @@ type Storage struct {
 	copied HostFiles
 }
 
-// HostFiles lists kinds of files in a VM's directory that OpenNebula does not create again on another host.
+// HostFiles lists kinds of files that a VM has on its host, and that OpenNebula does not create again on another one.
 type HostFiles struct {
 	Variables bool // of UEFI
+	TPM       bool // its state
 	Kernel    bool // or an initrd, from the files datastore
+	// Doubt is why the copy of the variables or of the TPM must not be used without an operator, or 0.
+	Doubt Doubt
 }
+
+// HasState reports whether there is a file that the guest changes.
+func (f HostFiles) HasState() bool { return f.Variables || f.TPM }
+
+// Doubt is a reason not to use a copy.
+type Doubt int
+
+// The values of Doubt.
+const (
+	// CopyIsOutdated means that keepone may have seen a newer state.
+	CopyIsOutdated Doubt = iota + 1
+	// CopyDiffers means that the VM has been started with another state, usually an empty one.
+	CopyDiffers
+)
 
 // For returns the storage of one VM, whose files keepone puts on the new host before the start.
 func (s Storage) For(vm int) Storage {
@@ -31,10 +49,16 @@ func (s Storage) For(vm int) Storage {
 	return s
 }
 
-// NeedsCopy reports whether the VM has files in its directory that only its host has, and could move with a copy of them.
-func NeedsCopy(d oned.Details, host oned.Offer) bool {
-	withCopy := Storage{Shared: map[int]bool{d.Last().Datastore: true}, copied: HostFiles{Variables: true, Kernel: true}}
-	return (hasLocalUEFIVariables(d, host) || hasLocalKernel(d)) && Obstacle(d, host, withCopy) == ""
+// NeedsCopy reports whether the VM has files that only its host has, and could move with a copy of them.
+func NeedsCopy(d oned.Details, host oned.Offer) bool { return FilesToCopy(d, host) != HostFiles{} }
+
+// FilesToCopy returns the files that only the VM's host has, or none if the VM could not move even with a copy.
+func FilesToCopy(d oned.Details, host oned.Offer) HostFiles {
+	files := HostFiles{Variables: hasLocalUEFIVariables(d, host), TPM: hasTPM(d, host), Kernel: hasLocalKernel(d)}
+	if files == (HostFiles{}) || Obstacle(d, host, Storage{Shared: map[int]bool{d.Last().Datastore: true}, copied: files}) != "" {
+		return HostFiles{}
+	}
+	return files
 }
 
 func hasLocalKernel(d oned.Details) bool {
@@ -74,9 +98,13 @@ func ClassifyObstacle(d oned.Details, host oned.Offer, storage Storage) (kind op
 		return opennebula.ReasonPCI, "it has a PCI device of " + host.Name
 	case d.RawOn(host).HostDevice:
 		return opennebula.ReasonHostDevice, "a RAW section gives it a device of " + host.Name
-	case hasTPM(d, host):
+	case storage.copied.Doubt == CopyIsOutdated:
+		return opennebula.ReasonDoubtfulCopy, "keepone's copy of its UEFI variables or its TPM may be outdated"
+	case storage.copied.Doubt == CopyDiffers:
+		return opennebula.ReasonDoubtfulCopy, "it has been started with other UEFI variables or another TPM than those in keepone's copy"
+	case hasTPM(d, host) && !storage.copied.TPM:
 		return opennebula.ReasonTPM, "the state of its TPM is only on " + host.Name
-	case d.RawOn(host).UEFI, hasLocalUEFIVariables(d, host) && !storage.copied.Variables:
+	case hasLocalUEFIVariables(d, host) && !storage.copied.Variables:
 		return opennebula.ReasonUEFI, "its UEFI variables are only on " + host.Name
 	case hasLocalKernel(d) && !storage.copied.Kernel:
 		return opennebula.ReasonLocalFiles, "its kernel from the files datastore is only on " + host.Name
@@ -90,10 +118,11 @@ func HasFilesOnHost(d oned.Details, host oned.Offer) bool {
 }
 
 func hasLocalUEFIVariables(d oned.Details, host oned.Offer) bool {
-	if d.RawOn(host).UEFI { // libvirt keeps them outside of the VM's directory
+	firmware := cmp.Or(d.Firmware, host.Firmware)
+	if d.RawOn(host).UEFI || strings.EqualFold(firmware, "UEFI") { // libvirt keeps them outside of the VM's directory
 		return true
 	}
-	return oned.IsUEFI(cmp.Or(d.Firmware, host.Firmware)) && !slices.Contains(sharedDirectoryDrivers, d.Last().Driver)
+	return oned.IsUEFI(firmware) && !slices.Contains(sharedDirectoryDrivers, d.Last().Driver)
 }
 
 // hasTPM reports whether the VM has a TPM. While the VM runs, libvirt keeps the TPM's state on the host, whatever the

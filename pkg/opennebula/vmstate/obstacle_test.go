@@ -59,8 +59,11 @@ func TestTPMKeepsAVMOnItsHostWithEveryDriver(t *testing.T) {
 
 func TestUEFIVariablesMoveOnlyWithASharedDirectory(t *testing.T) {
 	for driver, stays := range map[string]bool{"ceph": true, "lvm": true, "fs_lvm_ssh": true, "netapp": true, "shared": false, "qcow2": false, "fs_lvm": false} {
-		own := obstacleOf(driver, func(d *oned.Details, _ *oned.Offer, _ *Storage) { d.Firmware, d.HostFiles = "UEFI", true })
-		ofHost := obstacleOf(driver, func(_ *oned.Details, h *oned.Offer, _ *Storage) { h.Firmware = "UEFI" })
+		own := obstacleOf(driver, func(d *oned.Details, _ *oned.Offer, _ *Storage) { d.Firmware, d.HostFiles = "/OVMF.fd", true })
+		ofHost := obstacleOf(driver, func(_ *oned.Details, h *oned.Offer, _ *Storage) { h.Firmware = "/OVMF.fd" })
+		if obstacleOf(driver, func(d *oned.Details, _ *oned.Offer, _ *Storage) { d.Firmware = "UEFI" }) == "" {
+			t.Errorf("%s: it moves without the variables that libvirt keeps in its own directory", driver)
+		}
 		if own != ofHost || (own == "its UEFI variables are only on n1") != stays || (own == "") == stays {
 			t.Errorf("%s: %q, and by its host's default %q", driver, own, ofHost)
 		}

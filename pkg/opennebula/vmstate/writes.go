@@ -14,6 +14,8 @@ func UncutWrites(vm int, d oned.Details, host oned.Offer, shown opennebula.Write
 	switch {
 	case d.RawOn(host).MayWrite:
 		return "a RAW section may let it write outside of Ceph"
+	case hasTPM(d, host):
+		return "a copy that still runs could change its TPM"
 	case !hasOnlyCephInTemplate(d, host):
 		return "its storage is not all on Ceph"
 	case part != "":
@@ -24,11 +26,10 @@ func UncutWrites(vm int, d oned.Details, host oned.Offer, shown opennebula.Write
 	return ""
 }
 
-// hasOnlyCephInTemplate is false for a VM without a writable disk, because it would not even notice a storage fence. The state of a
-// TPM is a file, and so are UEFI variables. Those don't count if they are on the host, because the old copy and the new one then
-// write different files.
+// hasOnlyCephInTemplate is false for a VM without a writable disk, because it would not even notice a storage fence. UEFI variables
+// are a file. They don't count if they are on the host, because the old copy and the new one then write different files.
 func hasOnlyCephInTemplate(d oned.Details, host oned.Offer) bool {
 	sharesVariables := oned.IsUEFI(cmp.Or(d.Firmware, host.Firmware)) && !hasLocalUEFIVariables(d, host)
-	writesFiles := sharesVariables || d.RawOn(host).UEFI || hasTPM(d, host)
+	writesFiles := sharesVariables || d.RawOn(host).UEFI
 	return len(d.Needs.WritableImages()) > 0 && !d.Needs.WritesOutsideCeph && !writesFiles
 }

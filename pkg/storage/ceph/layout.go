@@ -89,6 +89,22 @@ func (l Layout) on(node core.NodeSpec) daemons {
 	return found
 }
 
+// AreLostWith reports whether a client that knows only some addresses of monitors could not connect without a machine.
+// Addresses of another cluster count as monitors that run.
+func (l Layout) AreLostWith(addresses []netip.Addr, machine core.NodeSpec) bool {
+	isNamed := func(m Monitor) bool {
+		return slices.ContainsFunc(m.At, func(at netip.Addr) bool { return slices.Contains(addresses, at) })
+	}
+	if !slices.ContainsFunc(l.Monitors, isNamed) {
+		isElsewhere := func(at netip.Addr) bool { return !slices.Contains(machine.Links, at) }
+		return len(addresses) > 0 && !slices.ContainsFunc(addresses, isElsewhere)
+	}
+	lost := l.on(machine).monitors
+	return !slices.ContainsFunc(l.Monitors, func(m Monitor) bool {
+		return isNamed(m) && m.InQuorum && !slices.ContainsFunc(lost, func(other Monitor) bool { return other.Name == m.Name })
+	})
+}
+
 // CountOn returns the number of monitors and of OSDs on a machine, whether they run or not.
 func (l Layout) CountOn(machine core.NodeSpec) (monitors, osds int) {
 	there := l.on(machine)

@@ -33,7 +33,7 @@ func Cases() []lab.Case {
 			c.Alone = true
 		}
 	}
-	return all
+	return append(all, windowsCase())
 }
 
 func withRealFrontendOnly(c lab.Case, reason string) lab.Case {

@@ -42,6 +42,8 @@ func Cases() []lab.Case {
 		cloud.Setup{}.Case("guests/protection", protectionOfVMs),
 		cloud.Setup{Converged: true}.Case("assess/cloud", assessCloud),
 		cloud.Setup{Real: true}.Case("guests/unknown-parts", unknownParts),
+		cloud.Setup{Real: true, Takes: 4 * time.Minute}.Case("guests/trials", predictionsMatchOutcomes),
+		cloud.Setup{Real: true}.Case("guests/guest-faults", guestsPanicAndHang),
 		cloud.Setup{}.Case("guests/disaster-quorum", quorumLostPermanently),
 		cloud.Setup{}.Case("guests/disaster-all-nodes", allNodesLost),
 		cloud.Setup{}.Case("guests/disaster-restore", restoreIntoNewCluster),

@@ -112,13 +112,13 @@ func startedAsPredicted(s *cloud.Estate, predicted opennebula.VMList, lost *lab.
 	return nil
 }
 
-// unknownParts reads domains from the real libvirt. The lab gives them a kernel and other files that their templates lack.
+// unknownParts reads domains from the real libvirt. The lab gives them an interface that a trial can't have.
 func unknownParts(ctx context.Context, s *cloud.Estate) error {
-	if _, err := s.Create(ctx, s.Node(1), "NAME = vouched", "NAME = odd\nKEEPONE_PORTABLE = \"initrd, disk, interface, serial\""); err != nil {
+	if _, err := s.Create(ctx, s.Node(1), "NAME = vouched", "NAME = odd\nKEEPONE_PORTABLE = disk"); err != nil {
 		return err
 	}
 	if _, err := awaitProtection(ctx, s, map[string]string{"vouched": "protected", "odd": "unknown unknown-part"}); err != nil {
 		return err
 	}
-	return s.AwaitPrinted(ctx, "vm list", "kernel (/srv/shared/guest/vmlinuz)", `"kernel" to KEEPONE_PORTABLE`)
+	return s.AwaitPrinted(ctx, "vm list", "interface (udp ", `"interface" to KEEPONE_PORTABLE`)
 }

@@ -52,7 +52,7 @@ func filesMoveWithVMs(ctx context.Context, s *cloud.Estate) error {
 	if err != nil {
 		return err
 	}
-	ids, err := s.Create(ctx, n, "NAME = uefi\nLAB_UEFI = yes", "NAME = kernel\nLAB_KERNEL = yes\nKEEPONE_PORTABLE = \"disk, interface, serial\"")
+	ids, err := s.Create(ctx, n, "NAME = uefi\nLAB_UEFI = yes", "NAME = kernel\nLAB_KERNEL = yes")
 	if err != nil {
 		return err
 	}

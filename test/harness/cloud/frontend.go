@@ -1,7 +1,6 @@
 package cloud
 
 import (
-	"cmp"
 	"context"
 	"encoding/xml"
 	"errors"
@@ -140,7 +139,7 @@ func (o *Cloud) Deploy(ctx context.Context, host, template string) (int, error) 
 	if err != nil {
 		return 0, fmt.Errorf("read ID: %w", err)
 	}
-	datastore := cmp.Or(o.site.systemDatastore, standInDatastore)
+	datastore := o.SystemDatastore()
 	if strings.Contains(template, OnLocalDatastore) {
 		datastore = -1
 	}

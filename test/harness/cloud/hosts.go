@@ -1,7 +1,9 @@
 package cloud
 
 import (
+	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -152,8 +154,8 @@ func (s *Estate) AwaitHosts(ctx context.Context) error {
 	})
 }
 
-// PortableVM vouches for the files and the network that the lab gives a real guest on every node.
-const PortableVM = "KEEPONE_PORTABLE = \"kernel, initrd, disk, interface, serial\"\n"
+// PortableVM vouches for the UDP interface that the lab gives a real guest, and for its context file, so that guests share a trial.
+const PortableVM = "KEEPONE_PORTABLE = \"disk, interface\"\n"
 
 // Create starts virtual machines on a node, one for each template, and returns their IDs.
 func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (ids []int, err error) {
@@ -173,6 +175,41 @@ func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (
 		ids, s.All = append(ids, id), append(s.All, id)
 	}
 	return ids, errors.Join(s.AwaitVMs(ctx, ids, nil), s.AwaitWrites(ctx, ids))
+}
+
+// CreateDomains starts VMs without a guest system on a node. Each has a disk on Ceph, and the given elements in its domain, in which
+// @ID@ stands for its ID. Only the stand-in can do that.
+func (s *Estate) CreateDomains(ctx context.Context, n *lab.Node, domains ...string) (ids []int, err error) {
+	for _, domain := range domains {
+		if s.real {
+			if err := s.AddVMDisk(ctx, len(s.All)); err != nil {
+				return nil, err
+			}
+		}
+		template := fmt.Sprintf("NAME = vm%d\nLAB_DOMAIN = %s", len(s.All), base64.RawURLEncoding.EncodeToString([]byte(domain)))
+		id, err := s.Deploy(ctx, strconv.Itoa(s.HostID(n)), template)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, id)
+		s.All = append(s.All, id)
+	}
+	return ids, s.AwaitVMs(ctx, ids, nil)
+}
+
+// DomainParts are the elements that CreateDomains varies.
+type DomainParts struct {
+	Settings, Boot, Devices string
+	Secret                  string // the UUID of that for Ceph, if it is not lab.LibvirtSecret
+}
+
+// XML returns the elements of a small domain with these parts.
+func (p DomainParts) XML() string {
+	return fmt.Sprintf(`<memory unit='MiB'>32</memory>%s<os><type arch='x86_64'>hvm</type>%s</os><devices>%s
+<controller type='usb' model='none'/><memballoon model='none'/>
+<disk type='network'><driver type='raw' cache='none'/><target dev='vda' bus='virtio'/>
+<source protocol='rbd' name='%s/one-sys-@ID@-0'><config file='/etc/ceph/ceph.conf'/></source>
+<auth username='libvirt'><secret type='ceph' uuid='%s'/></auth></disk></devices>`, p.Settings, p.Boot, p.Devices, lab.VMPool, cmp.Or(p.Secret, lab.LibvirtSecret))
 }
 
 // AwaitWrites waits until real guests have written to their disks since their last start, and respond to a client.

@@ -1,6 +1,7 @@
 package cloud
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -82,6 +83,9 @@ func (s *Estate) addDatastoresAndGuest(ctx context.Context) error {
 	s.site.guest = fmt.Sprintf("CPU = 0.1\nMEMORY = 32\nOS = [ ARCH = x86_64, MACHINE = pc ]\nCONTEXT = [ NETWORK = YES ]\nDISK = [ IMAGE_ID = %d ]\n%s\n", image, s.NIC())
 	return err
 }
+
+// SystemDatastore returns the ID of the system datastore on Ceph.
+func (o *Cloud) SystemDatastore() int { return cmp.Or(o.site.systemDatastore, standInDatastore) }
 
 // NIC returns the attribute for a network interface of a VM.
 func (o *Cloud) NIC() string {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,25 +27,34 @@ func vmDirectory(id string) string {
 	return filepath.Join("/var/lib/one/datastores", strconv.Itoa(sharedDatastore), id)
 }
 
-// osXML returns the element OS of the guest's template.
+func deploymentFile(id string) string { return filepath.Join(vmDirectory(id), "deployment.0") }
+
+// osXML returns the elements OS and TPM of the guest's template.
 func (g *storedVM) osXML() string {
 	text := ""
-	if g.Template.get("LAB_UEFI") != "" {
+	switch g.Template.get("LAB_UEFI") {
+	case "":
+	case "auto":
+		text += "<FIRMWARE>UEFI</FIRMWARE>"
+	default:
 		text += "<FIRMWARE>" + ovmfCode + "</FIRMWARE>"
 	}
 	if g.Template.get("LAB_KERNEL") != "" {
 		text += "<KERNEL_DS>$FILE[IMAGE=vmlinuz]</KERNEL_DS><INITRD_DS>$FILE[IMAGE=initrd]</INITRD_DS>"
 	}
-	if text == "" {
-		return ""
+	if text != "" {
+		text = "<OS>" + text + "</OS>"
 	}
-	return "<OS>" + text + "</OS>"
+	if g.Template.get("LAB_TPM") != "" {
+		text += "<TPM><MODEL>tpm-crb</MODEL></TPM>"
+	}
+	return text
 }
 
 // bootOptions returns the options of the order that starts the guest.
 func (g *storedVM) bootOptions() []string {
 	var options []string
-	for _, name := range []string{"LAB_UEFI", "LAB_KERNEL", "LAB_BRIDGE", "LAB_NFS", "LAB_DISKS"} {
+	for _, name := range []string{"LAB_UEFI", "LAB_KERNEL", "LAB_BRIDGE", "LAB_NFS", "LAB_DISKS", "LAB_TPM", "LAB_DOMAIN"} {
 		if value := g.Template.get(name); value != "" {
 			options = append(options, name+"="+value)
 		}
@@ -58,6 +68,8 @@ type bootSetup struct {
 	features, firmware, devices string
 	kernel, initrd, bridge      string
 	systemDisk                  string
+	osAttributes                string
+	replacement                 string // for the elements of the domain
 	address                     int
 }
 
@@ -76,10 +88,22 @@ func prepareBoot(id string, options []string) (bootSetup, error) {
 		case "LAB_UEFI":
 			variables := filepath.Join(dir, "guest_VARS.fd")
 			b.memory, b.features = 256, "<features><acpi/></features>"
+			if value == "auto" {
+				b.osAttributes = " firmware='efi'"
+				b.firmware = "<firmware><feature enabled='no' name='secure-boot'/></firmware>"
+				continue
+			}
 			b.firmware = fmt.Sprintf("<loader readonly='yes' type='pflash'>%s</loader><nvram>%s</nvram>", ovmfCode, variables)
 			if _, missing := os.Stat(variables); errors.Is(missing, fs.ErrNotExist) {
 				err = errors.Join(err, copyFile(ovmfVariables, variables))
 			}
+		case "LAB_TPM":
+			b.devices += "<tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>"
+			err = errors.Join(err, restoreTPM(id))
+		case "LAB_DOMAIN":
+			text, undecoded := base64.RawURLEncoding.DecodeString(value)
+			b.replacement = strings.ReplaceAll(string(text), "@ID@", id)
+			err = errors.Join(err, undecoded)
 		case "LAB_KERNEL":
 			b.kernel, b.initrd = filepath.Join(dir, "kernel"), filepath.Join(dir, "initrd")
 		case "LAB_BRIDGE":
@@ -99,6 +123,24 @@ func prepareBoot(id string, options []string) (bootSetup, error) {
 		}
 	}
 	return b, err
+}
+
+// tpmScript has the path and the arguments of OpenNebula's script for saving a TPM.
+const (
+	tpmScriptPath = "/var/tmp/one/vtpm_setup"
+	tpmScript     = "#!/bin/sh\ninstall -D -m 600 -t \"$3/tpm\" \"/var/lib/libvirt/swtpm/$2/tpm2/" + tpmFile + "\"\n"
+	tpmFile       = "tpm2-00.permall"
+)
+
+func uuidOf(id string) string { return fmt.Sprintf("6f0b6e5c-2222-4222-8333-%012s", id) }
+
+// restoreTPM replaces libvirt's state of a TPM by the one in the guest's directory, if there is one.
+func restoreTPM(id string) error {
+	err := copyFile(filepath.Join(vmDirectory(id), "tpm", tpmFile), filepath.Join("/var/lib/libvirt/swtpm", uuidOf(id), "tpm2", tpmFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }
 
 func copyKernel(id string) error {

@@ -15,7 +15,9 @@ import (
 //	LAB_DISKS = N it has that many disks on Ceph instead of one
 //	LAB_NFS = yes it also has a disk on a shared file system
 //	LAB_DISKS = 0 with LAB_NFS, that disk is its only one, and its template shows its address
-//	LAB_UEFI = yes    it has UEFI firmware
+//	LAB_UEFI = yes    it has UEFI firmware. With the value auto, libvirt chooses that
+//	LAB_TPM = yes     it has a TPM
+//	LAB_DOMAIN = TEXT its domain consists of these elements, in base64 for URLs. It has no Linux
 //	LAB_KERNEL = yes  its kernel and initrd come from the files datastore
 //	LAB_BRIDGE = NAME it needs that bridge on its host, which its template does not show
 //

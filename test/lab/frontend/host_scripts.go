@@ -72,6 +72,7 @@ func moveDirectory(id, target string) error {
 	if err := askPeer(target, "mkdir", id); err != nil {
 		return err
 	}
+	_ = os.Remove(deploymentFile(id))
 	_ = os.Remove(vmDirectory(id))
 	return nil
 }

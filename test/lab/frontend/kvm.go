@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -122,6 +123,11 @@ func newHypervisor(ctx context.Context) (start func(id string, options []string)
 	if hasRealVMs() {
 		return startDomain, errors.Join(installDeployScript(), startLibvirt(ctx))
 	}
+	if hasRealTrials() {
+		if err := startLibvirt(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := installVirsh(); err != nil {
 		return nil, fmt.Errorf("install virsh: %w", err)
 	}
@@ -228,7 +234,13 @@ func vmsHere() map[int]int {
 const statusFolder = "/run/libvirt/qemu"
 
 // startVM starts the process of a guest, and returns when it has its file.
-func startVM(id string, _ []string) error {
+func startVM(id string, options []string) error {
+	if slices.ContainsFunc(options, func(option string) bool { return strings.HasPrefix(option, "LAB_DOMAIN=") }) {
+		b, err := prepareBoot(id, options)
+		if err := errors.Join(err, writeDeployment(id, b.replacement)); err != nil {
+			return err
+		}
+	}
 	cmd := exec.Command(os.Args[0], "guest", id)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	ready, err := cmd.StdoutPipe()

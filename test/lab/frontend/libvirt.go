@@ -12,16 +12,31 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // virshPath is replaced on the KVM hosts of the lab. Changes of a node's root are lost with its power.
 const virshPath = "/usr/bin/virsh"
+
+// realVirsh is the program that was replaced, if hasRealTrials.
+const realVirsh = "/usr/local/lib/lab/virsh"
+
+// hasRealTrials reports whether libvirt runs keepone's trial starts, although the guests are only processes.
+func hasRealTrials() bool {
+	_, err := os.Stat(vmKey)
+	return err == nil && !hasRealVMs()
+}
 
 // installVirsh makes this program the node's virsh, which lists and ends the guests.
 func installVirsh() error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
+	}
+	if hasRealTrials() {
+		if err := errors.Join(copyFile(virshPath, realVirsh), os.Chmod(realVirsh, 0o755)); err != nil {
+			return err
+		}
 	}
 	if err := os.Remove(virshPath); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -33,6 +48,9 @@ var domainName = regexp.MustCompile(`one-([0-9]+)`)
 
 // virsh answers `list --name`, `domstate`, `domjobinfo`, any number of `dumpxml`, `shutdown` and `destroy`, about the guests that running has.
 func virsh(command string, running []int, out io.Writer) error {
+	if strings.Contains(command, "keepone-trial") { // this libvirt can start anything
+		return nil
+	}
 	var asked []int
 	for _, match := range domainName.FindAllStringSubmatch(command, -1) {
 		id, err := strconv.Atoi(match[1])
@@ -56,6 +74,10 @@ func virsh(command string, running []int, out io.Writer) error {
 		fmt.Fprintln(out, "Job type:         None")
 	case strings.Contains(command, "dumpxml"):
 		for _, id := range asked {
+			if text, err := os.ReadFile(deploymentFile(strconv.Itoa(id))); err == nil {
+				fmt.Fprintf(out, "%s\n", text)
+				continue
+			}
 			fmt.Fprintf(out, "<domain type='kvm' id='%d'>\n  <name>one-%d</name>\n%s</domain>\n\n", id+1, id, devicesXML(id))
 		}
 	case (strings.Contains(command, "shutdown") || strings.Contains(command, "destroy")) && len(asked) == 1:
@@ -70,6 +92,9 @@ func virsh(command string, running []int, out io.Writer) error {
 // neither users nor SSH. There it takes `runuser -u oneadmin -- ssh … HOST 'virsh …'`.
 func runAs(ctx context.Context, name string, args []string) error {
 	if filepath.Base(name) == "virsh" {
+		if command := strings.Join(args, " "); hasRealTrials() && (strings.Contains(command, "keepone-trial") || strings.Contains(command, " event ")) {
+			return syscall.Exec(realVirsh, append([]string{name}, args...), os.Environ())
+		}
 		return virsh(strings.Join(args, " "), slices.Sorted(maps.Keys(vmsHere())), os.Stdout)
 	}
 	if err := readSSHConfig(ctx, sshConfig); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ const (
 // qemuConf lets libvirtd run without systemd, in the namespaces of a node.
 const qemuConf = `user = "root"
 group = "root"
+swtpm_user = "root"
+swtpm_group = "root"
 cgroup_controllers = []
 namespaces = []
 security_driver = "none"
@@ -61,8 +64,10 @@ func startLibvirt(ctx context.Context) error {
 		getent passwd libvirt-qemu >/dev/null || { echo libvirt-qemu:x:64055:64055::/:/bin/false >>/etc/passwd; echo libvirt-qemu:x:64055: >>/etc/group; }
 		printf %s "$0" >/etc/libvirt/qemu.conf
 		printf '<secret><uuid>%s</uuid><usage type="ceph"><name>libvirt</name></usage></secret>' "$1" >/run/secret.xml
+		printf '[client.libvirt]\nkey = %s\n' "$(cat "$2")" >/etc/ceph/ceph.client.libvirt.keyring
+		echo 'root ALL=(ALL) NOPASSWD: ` + tpmScriptPath + `' >/etc/sudoers.d/lab
 		libvirtd --daemon`
-	if out, err := exec.CommandContext(ctx, "sh", "-c", prepare, qemuConf, secretUUID).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, "sh", "-c", prepare, qemuConf, secretUUID, vmKey).CombinedOutput(); err != nil {
 		return fmt.Errorf("start libvirtd: %w: %s", err, out)
 	}
 	var err error
@@ -75,11 +80,16 @@ func startLibvirt(ctx context.Context) error {
 	return err
 }
 
+// domainFrame takes the ID, the UUID, the guest's directory, and the other elements.
+const domainFrame = `<domain type='qemu'><name>one-%s</name><uuid>%s</uuid>
+<metadata><one:vm xmlns:one="http://opennebula.org/xmlns/libvirt/1.0"><one:system_datastore>%s</one:system_datastore></one:vm></metadata>
+%s</domain>`
+
 // deployment takes the ID, the node's name, the guest's folder, and the fields of a bootSetup. qemu keeps a lock on the file of
 // the second disk, which stands for the context's CD. The frames of the second network card go to the lab as datagrams, and
 // the guest does not use it.
-const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'>%[4]d</memory><on_reboot>destroy</on_reboot>%[5]s
-<os><type arch='x86_64'>hvm</type>%[6]s<kernel>%[7]s</kernel><initrd>%[8]s</initrd>
+const deployment = `<memory unit='MiB'>%[4]d</memory><on_reboot>destroy</on_reboot>%[5]s
+<os%[13]s><type arch='x86_64'>hvm</type>%[6]s<kernel>%[7]s</kernel><initrd>%[8]s</initrd>
 <cmdline>console=ttyS0 quiet panic=1 mitigations=off cryptomgr.notests node=%[2]s address=10.77.0.%[9]d</cmdline></os>
 <devices><interface type='bridge'><source bridge='%[11]s'/><mac address='02:00:0a:4d:00:%02[9]x'/><model type='virtio'/><rom enabled='no'/></interface>
 %[10]s<controller type='usb' model='none'/><memballoon model='none'/>
@@ -88,7 +98,7 @@ const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'
 <interface type='udp'><source address='10.77.0.254' port='2636'><local address='0.0.0.0' port='2%04[1]s'/></source>
 <model type='virtio'/><rom enabled='no'/></interface>
 <serial type='file'><source path='%[3]s/%[1]s.console' append='on'/></serial>
-</devices></domain>`
+</devices>`
 
 // cephDisk takes the guest's ID.
 const cephDisk = `<disk type='network' device='disk'><driver name='qemu' type='raw' cache='none'/><target dev='vda' bus='virtio'/>
@@ -108,7 +118,11 @@ func installDeployScript() error {
 	if err := os.MkdirAll(filepath.Dir(deployScriptPath), 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(deployScriptPath, []byte(deployScript), 0o755)
+	return errors.Join(os.WriteFile(deployScriptPath, []byte(deployScript), 0o755), os.WriteFile(tpmScriptPath, []byte(tpmScript), 0o755))
+}
+
+func writeDeployment(id, elements string) error {
+	return os.WriteFile(deploymentFile(id), fmt.Appendf(nil, domainFrame, id, uuidOf(id), vmDirectory(id), elements), 0o644)
 }
 
 // startDomain starts a guest with libvirt, and adds the node's name to the guest's file as runVM does.
@@ -133,13 +147,13 @@ func startDomain(id string, options []string) error {
 	if err != nil {
 		return err
 	}
-	file := filepath.Join("/run", "deployment."+id)
-	text := fmt.Appendf(nil, deployment, id, node, vmFolder, b.memory, b.features, b.firmware, b.kernel, b.initrd, b.address, b.devices, b.bridge, b.systemDisk)
-	if err := os.WriteFile(file, text, 0o644); err != nil {
+	elements := cmp.Or(b.replacement, fmt.Sprintf(deployment, id, node, vmFolder, b.memory, b.features, b.firmware, b.kernel, b.initrd, b.address,
+		b.devices, b.bridge, b.systemDisk, b.osAttributes))
+	if err := writeDeployment(id, elements); err != nil {
 		return err
 	}
 	hold := filepath.Join(vmFolder, id+".hold-"+node)
-	if out, err := exec.Command("/bin/sh", deployScriptPath, file, hold).CombinedOutput(); err != nil {
+	if out, err := exec.Command("/bin/sh", deployScriptPath, deploymentFile(id), hold).CombinedOutput(); err != nil {
 		return fmt.Errorf("deploy: %w: %s", err, strings.TrimSpace(string(out)))
 	}
 	starts, err := os.OpenFile(filepath.Join(vmFolder, id), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)

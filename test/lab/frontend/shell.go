@@ -67,6 +67,7 @@ func serveShell(in io.Reader, out io.Writer) {
 	}
 	var failures bytes.Buffer
 	shell := exec.Command("/bin/sh", "-c", request.Script)
+	shell.Env = append(os.Environ(), "HOME=/root")
 	shell.Stdin, shell.Stderr = bytes.NewReader(request.Input), &failures
 	output, err := shell.Output()
 	result := shellResult{Output: output, Errors: failures.Bytes()}

@@ -23,6 +23,8 @@ start_libvirt() {
 	cat >/etc/libvirt/qemu.conf <<-END
 		user = "oneadmin"
 		group = "oneadmin"
+		swtpm_user = "oneadmin"
+		swtpm_group = "oneadmin"
 		dynamic_ownership = 0
 		remember_owner = 0
 		cgroup_controllers = []
@@ -59,7 +61,8 @@ prepare() {
 	mount --bind $kept/tmp /var/tmp
 	mount --bind $kept/libvirt-cache /var/cache/libvirt # libvirt needs seconds to probe qemu
 	install -d -o oneadmin /run/one /run/one/ssh-socks
-	echo 'oneadmin ALL=(ALL:ALL) NOPASSWD:SETENV: ALL' >/etc/sudoers.d/oneadmin
+	rm -rf /var/lib/swtpm-localca && install -d -o oneadmin /var/lib/swtpm-localca
+	echo 'oneadmin ALL=(ALL:ALL) NOPASSWD:SETENV: ALL, /var/tmp/one/vtpm_setup' >/etc/sudoers.d/oneadmin
 	printf '[client.libvirt]\nkey = %s\n' "$(cat "$files/ceph-key")" >/etc/ceph/ceph.client.libvirt.keyring
 	chmod 644 /etc/ceph/ceph.client.libvirt.keyring
 	touch /usr/lib/ruby/vendor_ruby/load_opennebula_paths.rb # OpenNebula 7 requires it, to find gems that Debian has here

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
@@ -54,11 +55,16 @@ func (s *Inventory) SimulateLoss(lost *Host) (poweredOff, cutOff Plan) {
 
 // decideWithout returns the decisions about some VMs if the machine of a host were in another state.
 func (s *Inventory) decideWithout(lost *Host, machine hoststate.Machine, vms []Wanted) Plan {
-	trial := *s
-	trial.Hosts = slices.Clone(s.Hosts)
-	trial.Hosts[slices.Index(s.Hosts, lost)] = &Host{Offer: lost.Offer, Machine: machine}
-	p, _ := Next(&trial, vms, nil)
+	assumed := *s
+	assumed.Hosts = slices.Clone(s.Hosts)
+	assumed.Hosts[slices.Index(s.Hosts, lost)] = &Host{Offer: lost.Offer, Machine: machine}
+	p, _ := Next(&assumed, vms, nil)
 	for vm, d := range p {
+		if d.Target != nil && s.Trials[vm].On(d.Target.ID).Outcome == libvirt.TrialFailed {
+			cause := s.Trials[vm].On(d.Target.ID).Text
+			p[vm] = WaitFor(opennebula.ForHost, "a trial start has failed on each host that could take it. %s: %s", d.Target.Name, cause).
+				because(opennebula.ReasonTrialFailed)
+		}
 		if d.Kind == opennebula.ReasonNoOtherHost && s.hasUnmonitoredPeer(lost) {
 			p[vm] = WaitFor(opennebula.ForHost, "OpenNebula does not monitor the other hosts of its cluster").because(opennebula.ReasonUnmonitored)
 		}
@@ -81,10 +87,10 @@ func (s *Inventory) hasUnmonitoredPeer(lost *Host) bool {
 // AssumingOff returns a copy of the inventory in which some hosts are proven off, and each host that is up has responded that
 // it runs none of their VMs.
 func (s *Inventory) AssumingOff(hosts []int) *Inventory {
-	trial := *s
-	trial.Asked = true
-	trial.Order = nil
-	trial.Hosts = nil
+	assumed := *s
+	assumed.Asked = true
+	assumed.Order = nil
+	assumed.Hosts = nil
 	for _, original := range s.Hosts {
 		h := *original
 		h.Response = Response{}
@@ -93,9 +99,9 @@ func (s *Inventory) AssumingOff(hosts []int) *Inventory {
 		} else if h.IsUp() {
 			h.Response = Response{AskedAt: s.Now, Domains: map[int]bool{}}
 		}
-		trial.Hosts = append(trial.Hosts, &h)
+		assumed.Hosts = append(assumed.Hosts, &h)
 	}
-	return &trial
+	return &assumed
 }
 
 // CountStarts returns how many of the VMs would run again.

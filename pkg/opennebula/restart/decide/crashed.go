@@ -31,7 +31,7 @@ type CrashReading struct {
 
 // Of returns the newest crash of a VM, or the zero value.
 func (r CrashReading) Of(vm int) libvirt.Crash {
-	if at := slices.IndexFunc(r.Crashes, func(c libvirt.Crash) bool { return c.VM == vm }); at >= 0 {
+	if at := slices.IndexFunc(r.Crashes, func(c libvirt.Crash) bool { return c.VM == vm && c.Since != libvirt.Survived }); at >= 0 {
 		return r.Crashes[at]
 	}
 	return libvirt.Crash{}
@@ -41,16 +41,18 @@ func (r CrashReading) Of(vm int) libvirt.Crash {
 type CrashSet struct {
 	opennebula.Crashed
 	// Fresh contains the crashes that a machine lists, and the row does not.
-	Fresh    []opennebula.Crash
+	Fresh []opennebula.Crash
+	// Survived contains the faults of guests whose processes have not died, and that are to be reported.
+	Survived []opennebula.Crash
 	Readings map[core.NodeName]CrashReading
 	Restarts bool // otherwise crashes are only reported
 }
 
-func (set CrashSet) HasWork() bool { return len(set.Down) > 0 || len(set.Fresh) > 0 }
+func (set CrashSet) HasWork() bool { return len(set.Down)+len(set.Fresh)+len(set.Survived) > 0 }
 
 // VMs returns the VMs whose details are needed.
 func (set CrashSet) VMs() []int {
-	return opennebula.Crashed{Down: slices.Concat(set.Down, set.Fresh)}.DownVMs()
+	return opennebula.Crashed{Down: slices.Concat(set.Down, set.Fresh, set.Survived)}.DownVMs()
 }
 
 // Admit moves the fresh crashes to Down, or to Closed if the dead process was not the VM that OpenNebula knows. That is the case
@@ -72,6 +74,11 @@ func (set *CrashSet) Admit(s *Inventory, isTracked func(vm int) bool) {
 		}
 	}
 	set.Fresh = postponed
+	for i, fault := range set.Survived {
+		if s.isListedOn(fault.VM, fault.Machine) {
+			set.Survived[i].Name = opennebula.AddName(nil, s.nameOf(fault.VM))[0]
+		}
+	}
 }
 
 // isListedOn reports whether OpenNebula lists a VM on a machine, or migrates it from there.

@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/trial"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
@@ -22,6 +23,7 @@ const MaxReason = 160
 type Inventory struct {
 	cloud.Inventory
 	MissingLinks protection.MissingLinks
+	Trials       trial.ByVM
 	Writes       opennebula.Writes
 	Now          time.Time // by the clock of this node, which is also OpenNebula's
 	At           core.Time // the same moment

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/libvirt"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
@@ -135,7 +136,8 @@ func newPlacer(s *Inventory, p Plan, known Records) placer {
 // choose returns the decision with a target, or with the reason why there is none.
 func (p placer) choose(vm int, d Decision) Decision {
 	fitting, closest := p.fittingHosts(vm, d, !d.isByOperator)
-	if len(fitting) == 0 && p.Rules[vm].IsSoft && !d.KeepsSoftRules {
+	mayStart := func(h *Host) bool { return p.Trials[vm].On(h.ID).Outcome != libvirt.TrialFailed }
+	if !slices.ContainsFunc(fitting, mayStart) && p.Rules[vm].IsSoft && !d.KeepsSoftRules {
 		fitting, closest = p.fittingHosts(vm, d, false)
 	}
 	if len(fitting) == 0 {
@@ -149,6 +151,7 @@ func (p placer) choose(vm int, d Decision) Decision {
 	d.Target = slices.MinFunc(fitting, func(a, b *Host) int {
 		roomA, roomB := p.offers[a.ID].Free, p.offers[b.ID].Free
 		return cmp.Or(
+			cmp.Compare(p.trialRank(vm, a), p.trialRank(vm, b)),
 			cmp.Compare(lacks(roomA, together), lacks(roomB, together)),
 			cmp.Compare(p.rivalsOn(vm, a.ID), p.rivalsOn(vm, b.ID)),
 			cmp.Compare(p.given[a.ID], p.given[b.ID]),
@@ -164,6 +167,19 @@ func (p placer) choose(vm int, d Decision) Decision {
 	p.given[d.Target.ID]++
 	d.BreaksSoftRule = p.Rules[vm].IsSoft && !p.groupAllows(vm, d.Target.ID)
 	return d
+}
+
+// trialRank is lowest for a host on which the VM's trial has passed. One on which it has failed is the last resort, because its
+// cause may have been repaired since.
+func (p placer) trialRank(vm int, h *Host) int {
+	switch p.Trials[vm].On(h.ID).Outcome {
+	case libvirt.TrialPassed:
+		return 0
+	case libvirt.TrialFailed:
+		return 2
+	default:
+		return 1
+	}
 }
 
 // fittingHosts returns the hosts that can take the VM, and the objection of the host that came closest.

@@ -189,6 +189,9 @@ func (c vmCase) canMove() Decision {
 // waitForObstacle returns a decision to wait if the VM can run only on its own host.
 func (c vmCase) waitForObstacle() (Decision, bool) {
 	kind, obstacle := vmstate.ClassifyObstacle(c.details, c.own.Offer, c.Storage.For(c.VM))
+	if kind == opennebula.ReasonDoubtfulCopy {
+		return WaitFor(opennebula.ForOperator, "%s. `keepone vm start` with --use-copy or --drop-copy decides which state it gets", obstacle).because(kind), true
+	}
 	return WaitFor(opennebula.ForHost, "%s", obstacle).because(kind), obstacle != ""
 }
 

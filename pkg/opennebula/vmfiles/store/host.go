@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/xml"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/shell"
@@ -84,22 +86,32 @@ func (m *markedOutput) Write(data []byte) (int, error) {
 	return len(data), err
 }
 
-// describeScript prints the element os of each domain that runs. It takes the commands for virsh.
+// describeScript prints what is needed of each domain that runs. It takes the commands for virsh.
 const describeScript = `timeout 10 virsh --readonly --quiet --connect qemu:///system "$1" 2>/dev/null |
-sed -n -e '/^<domain /s/.*/<domain>/p' -e '/^  <name>/p' -e '/^  <os[ >]/,/^  <\/os>/p' -e '/^<\/domain>/p'`
+sed -n -e '/^<domain /s/.*/<domain>/p' -e '/^  <name>/p' -e '/^  <uuid>/p' -e '/^  <os[ >]/,/^  <\/os>/p' \
+	-e 's/^ *<one:system_datastore>\(.*\)<\/one:system_datastore>$/<directory>\1<\/directory>/p' \
+	-e "/^      <backend type='emulator'/s/.*/<tpm\/>/p" -e '/^<\/domain>/p'`
 
 // stampFormat describes a file for stat. The size comes first.
 const stampFormat = "%s %i %y"
 
-// stampScript prints one line for each of its arguments.
-const stampScript = `for file in "$@"; do [ -f "$file" ] && stat -L -c '` + stampFormat + `' "$file" || echo missing; done`
+// stampScript takes pairs of a file and its mark. It prints the stamp of the first and the content of the second, each in a line.
+const stampScript = `while [ $# -gt 0 ]; do
+	[ -f "$1" ] && [ -r "$1" ] && stat -L -c '` + stampFormat + `' "$1" || echo missing
+	echo $(head -c 200 "$2" 2>/dev/null); shift 2
+done`
 
 // maxListing limits the output of describeScript and stampScript.
 const maxListing = 4 << 20
 
-// list returns the files that the VMs have in their own directories, for each VM that runs on the host. A file that is
-// missing has no Stamp.
-func (h Host) list(ctx context.Context, vms []int) (map[int][]File, error) {
+// foundFile is a file on a host. One that is missing or not readable has no Stamp.
+type foundFile struct {
+	File
+	mark []string // the checksums of the copies from which it descends
+}
+
+// list returns the files of each of the VMs that runs on the host.
+func (h Host) list(ctx context.Context, vms []int) (map[int][]foundFile, error) {
 	var commands strings.Builder
 	for _, vm := range vms {
 		fmt.Fprintf(&commands, "dumpxml one-%d;", vm)
@@ -112,12 +124,12 @@ func (h Host) list(ctx context.Context, vms []int) (map[int][]File, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []*File
+	var all []*foundFile
 	var paths []string
 	for _, vm := range vms {
-		for i := range files[vm] {
+		for i, file := range files[vm] {
 			all = append(all, &files[vm][i])
-			paths = append(paths, files[vm][i].Path)
+			paths = append(paths, cmp.Or(file.Live, file.Path), file.Path+markSuffix)
 		}
 	}
 	if len(all) == 0 {
@@ -127,27 +139,48 @@ func (h Host) list(ctx context.Context, vms []int) (map[int][]File, error) {
 		return nil, err
 	}
 	lines := strings.Split(strings.TrimSuffix(stamps.String(), "\n"), "\n")
-	if len(lines) != len(all) {
-		return nil, fmt.Errorf("the host describes %d of %d files", len(lines), len(all))
+	if len(lines) != len(paths) {
+		return nil, fmt.Errorf("the host describes %d of %d files", len(lines), len(paths))
 	}
-	for i, line := range lines {
-		if _, err := fmt.Sscan(line, &all[i].Size); err == nil {
-			all[i].Stamp = line
+	for i, file := range all {
+		if _, err := fmt.Sscan(lines[2*i], &file.Size); err == nil {
+			file.Stamp = lines[2*i]
 		}
+		file.mark = strings.Fields(lines[2*i+1])
 	}
 	return files, nil
 }
 
+// Copyable returns the kinds of files that Renew could copy, for each of the VMs that runs on the host. It changes nothing.
+func (h Host) Copyable(ctx context.Context, vms []int) (map[int][]string, error) {
+	listed, err := h.list(ctx, vms)
+	maySaveTPM := sync.OnceValue(func() bool { return h.run(ctx, nil, io.Discard, requireTPM) == nil })
+	kinds := map[int][]string{}
+	for vm, files := range listed {
+		for _, file := range files {
+			if file.Stamp == "" || (file.Kind == KindTPM && !maySaveTPM()) { // Renew copies all files of a VM or none
+				delete(kinds, vm)
+				break
+			}
+			kinds[vm] = append(kinds[vm], file.Kind)
+		}
+	}
+	return kinds, err
+}
+
 // parseDomains reads the output of describeScript.
-func parseDomains(text io.Reader) (map[int][]File, error) {
-	files := map[int][]File{}
+func parseDomains(text io.Reader) (map[int][]foundFile, error) {
+	files := map[int][]foundFile{}
 	decoder := xml.NewDecoder(text)
 	for {
 		var domain struct {
-			Name   string `xml:"name"`
-			NVRAM  string `xml:"os>nvram"`
-			Kernel string `xml:"os>kernel"`
-			Initrd string `xml:"os>initrd"`
+			Name      string    `xml:"name"`
+			UUID      string    `xml:"uuid"`
+			Directory string    `xml:"directory"`
+			NVRAM     string    `xml:"os>nvram"`
+			Kernel    string    `xml:"os>kernel"`
+			Initrd    string    `xml:"os>initrd"`
+			TPM       *struct{} `xml:"tpm"`
 		}
 		err := decoder.Decode(&domain)
 		if errors.Is(err, io.EOF) {
@@ -161,37 +194,31 @@ func parseDomains(text io.Reader) (map[int][]File, error) {
 			continue
 		}
 		files[vm] = nil
-		for _, file := range []File{{Kind: "nvram", Path: domain.NVRAM}, {Kind: "kernel", Path: domain.Kernel}, {Kind: "initrd", Path: domain.Initrd}} {
+		add := func(file File) { files[vm] = append(files[vm], foundFile{File: file}) }
+		if isPlainPath(domain.NVRAM) { // the VM writes that file anyway, wherever it is
+			add(File{Kind: KindVariables, Path: domain.NVRAM})
+		}
+		if domain.TPM != nil && isInDirectoryOf(vm, path.Join(domain.Directory, "tpm")) {
+			add(File{Kind: KindTPM, Path: path.Join(domain.Directory, "tpm", tpmFile), Live: path.Join(TPMStates, domain.UUID, "tpm2", tpmFile)})
+		}
+		for _, file := range []File{{Kind: KindKernel, Path: domain.Kernel}, {Kind: KindInitrd, Path: domain.Initrd}} {
 			if isInDirectoryOf(vm, file.Path) {
-				files[vm] = append(files[vm], file)
+				add(file)
 			}
 		}
 	}
 }
 
-// isInDirectoryOf reports whether a path is DATASTORE_LOCATION/DATASTORE/VM/NAME. No other file is read or written.
-func isInDirectoryOf(vm int, file string) bool {
-	if !path.IsAbs(file) || strings.Contains(file, "/../") || strings.Contains(file, "\n") {
-		return false
-	}
-	dir := path.Dir(file)
-	_, err := strconv.Atoi(path.Base(path.Dir(dir)))
-	return err == nil && path.Base(dir) == strconv.Itoa(vm)
+func isPlainPath(file string) bool {
+	return path.IsAbs(file) && !strings.Contains(file, "/../") && !strings.Contains(file, "\n")
 }
 
-// readScript takes a path and its stamp. It fails if the guest has written meanwhile, because the copy could be inconsistent.
-const readScript = `cat "$1"
-[ "$(stat -L -c '` + stampFormat + `' "$1")" = "$2" ] || { echo the file has changed during the copy >&2; exit 1; }`
-
-// writeScript takes a path, its checksum and the VM's name in libvirt. It replaces what an earlier stay of the VM has left, but
-// never the file of a VM that runs.
-const writeScript = `running=$(timeout 10 virsh --readonly --quiet --connect qemu:///system list --name)
-for name in $running; do [ "$name" != "$3" ] || { echo the VM runs there >&2; exit 1; }; done
-mkdir -p "${1%/*}"
-umask 007
-cat >"$1.keepone"
-[ "$(sha256sum <"$1.keepone")" = "$2  -" ] || { rm -f "$1.keepone"; echo the copy has arrived damaged >&2; exit 1; }
-mv -f "$1.keepone" "$1"`
+// isInDirectoryOf reports whether a path is DATASTORE_LOCATION/DATASTORE/VM/NAME.
+func isInDirectoryOf(vm int, file string) bool {
+	dir := path.Dir(file)
+	_, err := strconv.Atoi(path.Base(path.Dir(dir)))
+	return isPlainPath(file) && err == nil && path.Base(dir) == strconv.Itoa(vm)
+}
 
 // limitedWriter fails once more than left bytes are written.
 type limitedWriter struct {

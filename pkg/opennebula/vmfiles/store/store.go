@@ -1,100 +1,106 @@
-// Package store keeps copies of the files that a VM on Ceph has only on its host: its UEFI variables, and a kernel and an
-// initrd from the files datastore. It runs in the front-end's container, so the copies move and are rolled back together with
+// Package store keeps copies of the files that a VM has only on its host: its UEFI variables, the state of its TPM, and a kernel and
+// an initrd from the files datastore. It runs in the front-end's container, so the copies move and are rolled back together with
 // OpenNebula's database.
 //
 //	store.go     the copies on the front-end's volume
-//	host.go      the scripts that run on a host
-//	transfer.go  renews the copies, and puts them on a new host
+//	manifest.go  which copies a VM has, and whether they may be used
+//	sealed.go    the encryption of a TPM's state
+//	host.go      lists the files on a host
+//	scripts.go   reads and writes them
+//	transfer.go  renews the copies, and puts them on a host
 package store
 
 import (
 	"compress/gzip"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 )
 
-// Dir contains ID.json for each VM, and the compressed contents by their checksum, because many VMs share one kernel.
+// Dir contains ID.json for each VM, and the contents by their checksum, because many VMs share one kernel.
 const Dir = "/var/lib/keepone-vm-files"
 
 const (
-	manifestFormat = 1
-	contentSuffix  = ".gz"
+	// KeyVariable and TurnVariable pass Store.Key in hexadecimal, and Store.Turn.
+	KeyVariable  = "KEEPONE_FILES_KEY"
+	TurnVariable = "KEEPONE_FILES_TURN"
+
 	// volumeShare is the part of the volume that the copies may use, and that must stay free, because any user of OpenNebula
 	// can add kernels.
 	volumeShare = 10
 )
 
-// File is one file of a VM.
-type File struct {
-	Kind   string // the element in libvirt's XML: nvram, kernel or initrd
-	Path   string // on the hosts
-	Size   int64
-	Stamp  string // changes with the content on one host
-	SHA256 string `json:",omitempty"`
-}
-
-// manifest lists the files of one VM.
-type manifest struct {
-	Format int
-	Files  []File
-}
-
 // Store is the directory of the copies.
-type Store struct{ Dir string }
+type Store struct {
+	Dir string
+	// Key encrypts the state of TPMs. It is kept outside of the volume. Without it such a state is neither copied nor used.
+	Key []byte
+	// Turn identifies the last rollback or restore of the volume, or is empty.
+	Turn string
+}
 
-func (s Store) manifestPath(vm int) string { return filepath.Join(s.Dir, strconv.Itoa(vm)+".json") }
-
-func (s Store) contentPath(sum string) string { return filepath.Join(s.Dir, sum+contentSuffix) }
-
-// Files returns the files of a VM that have a copy.
-func (s Store) Files(vm int) ([]File, error) {
-	text, err := os.ReadFile(s.manifestPath(vm))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
+// FromEnvironment returns the store in Dir. It removes the key from the environment, which ssh would inherit.
+func FromEnvironment() (Store, error) {
+	key, err := hex.DecodeString(os.Getenv(KeyVariable))
 	if err != nil {
-		return nil, err
+		return Store{}, fmt.Errorf("read %s: %w", KeyVariable, err)
 	}
-	var m manifest
-	if err := json.Unmarshal(text, &m); err != nil {
-		return nil, fmt.Errorf("read %s: %w", s.manifestPath(vm), err)
-	}
-	if m.Format != manifestFormat {
-		return nil, fmt.Errorf("%s has format %d, expected %d", s.manifestPath(vm), m.Format, manifestFormat)
-	}
-	return m.Files, nil
+	return Store{Dir: Dir, Key: key, Turn: os.Getenv(TurnVariable)}, os.Unsetenv(KeyVariable)
 }
 
-func (s Store) setFiles(vm int, files []File) error {
-	return s.write(func(w io.Writer) (string, error) {
-		return s.manifestPath(vm), json.NewEncoder(w).Encode(manifest{Format: manifestFormat, Files: files})
-	})
+func (s Store) contentPath(file File) string {
+	if file.Kind == KindTPM {
+		return filepath.Join(s.Dir, file.SHA256+"."+file.KeyID+".sealed")
+	}
+	return filepath.Join(s.Dir, file.SHA256+".gz")
 }
 
-// addContent stores what fill writes, and returns its checksum.
-func (s Store) addContent(fill func(io.Writer) error) (sum string, err error) {
-	err = s.write(func(w io.Writer) (string, error) {
+// addContent stores what fill writes, and returns the file with its checksum.
+func (s Store) addContent(file File, fill func(io.Writer) error) (File, error) {
+	err := s.write(func(w io.Writer) (string, error) {
 		hash := sha256.New()
-		packed, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
-		if err := errors.Join(fill(io.MultiWriter(hash, packed)), packed.Close()); err != nil {
+		var encoder io.WriteCloser
+		if file.Kind == KindTPM {
+			encoder = &sealer{key: s.Key, out: w}
+			file.KeyID = s.keyID()
+		} else {
+			encoder, _ = gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
+		}
+		if err := errors.Join(fill(io.MultiWriter(hash, encoder)), encoder.Close()); err != nil {
 			return "", err
 		}
-		sum = hex.EncodeToString(hash.Sum(nil))
-		return s.contentPath(sum), nil
+		file.SHA256 = hex.EncodeToString(hash.Sum(nil))
+		return s.contentPath(file), nil
 	})
-	return sum, err
+	return file, err
+}
+
+// readContent passes the content of a copy to use.
+func (s Store) readContent(file File, use func(io.Reader) error) error {
+	stored, err := os.Open(s.contentPath(file))
+	if err != nil {
+		return err
+	}
+	defer stored.Close()
+	var content io.Reader
+	if file.Kind == KindTPM {
+		content, err = unseal(s.Key, stored)
+	} else {
+		content, err = gzip.NewReader(stored)
+	}
+	if err != nil {
+		return err
+	}
+	return use(content)
 }
 
 // write creates a file atomically. fill returns its path. The file is on disk afterwards, because the front-end may be lost
@@ -172,13 +178,13 @@ func (s Store) Keep(vms []int) error {
 	defer unlock()
 	isNeeded := map[string]bool{}
 	for _, vm := range vms {
-		files, err := s.Files(vm)
+		m, err := s.manifestOf(vm)
 		if err != nil {
 			return err
 		}
 		isNeeded[s.manifestPath(vm)] = true
-		for _, file := range files {
-			isNeeded[s.contentPath(file.SHA256)] = true
+		for _, file := range m.Files {
+			isNeeded[s.contentPath(file)] = true
 		}
 	}
 	entries, err := os.ReadDir(s.Dir)
