@@ -61,7 +61,8 @@ func TestTrialReportsItsResultAndLeavesNothing(t *testing.T) {
 		"it starts": {findsEverything, func(*Trial) {}, TrialResult{Outcome: TrialPassed}},
 		"libvirt refuses": {
 			`echo "error: Failed to create domain from $(ls "$HOME"/.k*/domain.xml)"; echo 'error: 2027-01-09T01:21:25.180700Z qemu: -blockdev {"a":{}}: no key'; exit 1`,
-			func(*Trial) {}, TrialResult{TrialFailed, "qemu: -blockdev: no key"},
+			func(*Trial) {},
+			TrialResult{TrialFailed, "qemu: -blockdev: no key"},
 		},
 		"no scratch image": {"true", func(t *Trial) { t.Images[0].Options = []string{"denied"} }, TrialResult{TrialInconclusive, "permission denied"}},
 		"a check fails": {

@@ -96,12 +96,13 @@ func (b *builder) adaptPort(e *etree.Element) bool {
 	remove(e, "log")
 	file := attribute(e, "source", "path")
 	isCreatedByQemu := typeOf(e) == "file" || (typeOf(e) == "unix" && attribute(e, "source", "mode") != "connect")
+	hasDirectoryOnEachHost := file == "" || strings.Contains(file, "/libvirt/") || oned.IsInDirectoryOf(b.ID, file)
 	switch {
 	case slices.Contains([]string{"null", "vc", "spicevmc", "spiceport", "qemu-vdagent"}, typeOf(e)):
 		return true
 	case typeOf(e) != "pty" && !isCreatedByQemu:
 		return b.leaveOut(e.Tag, cmp.Or(file, typeOf(e)))
-	case isCreatedByQemu && file != "" && !strings.Contains(file, "/libvirt/") && !oned.IsInDirectoryOf(b.ID, file):
+	case isCreatedByQemu && !hasDirectoryOnEachHost:
 		dir := path.Dir(file)
 		b.check(e.Tag, "directory "+dir, libvirt.Check{Command: []string{"test", "-d", dir}, Failure: "it lacks the directory " + dir})
 	}

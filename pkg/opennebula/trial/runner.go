@@ -134,7 +134,9 @@ func (r *Runner) Update(stored Results, cloud Cloud, maxSize int) Results {
 
 // groupByKind returns the VMs of each kind, and the kinds that can be tried.
 func groupByKind(stored Results, vms []Subject) (map[string][]int, map[string]*wantedKind) {
-	vmsOf, wanted, earlier := map[string][]int{}, map[string]*wantedKind{}, stored.ByVM()
+	vmsOf := map[string][]int{}
+	wanted := map[string]*wantedKind{}
+	earlier := stored.ByVM()
 	for _, vm := range vms {
 		if vm.StandIn == nil {
 			if kind := earlier[vm.ID]; kind != nil {
