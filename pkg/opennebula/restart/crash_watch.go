@@ -107,7 +107,10 @@ func (w *crashWatch) end(machine core.NodeName, askedAt time.Time, crashes []lib
 	}
 	isSame := func(a, b libvirt.Crash) bool { return a.VM == b.VM && a.At.Equal(b.At) && a.Since == b.Since }
 	wasOutdated := askedAt.Sub(last.AskedAt) > decide.CrashesValid
-	if !slices.EqualFunc(crashes, last.Crashes, isSame) || (wasOutdated && len(crashes) > 0) {
+	// The report of a guest's fault may have been postponed, so each minute begins with a pass while one is listed.
+	hasFault := slices.ContainsFunc(crashes, func(c libvirt.Crash) bool { return c.Since == libvirt.Survived })
+	isReminder := hasFault && askedAt.Minute() != last.AskedAt.Minute()
+	if !slices.EqualFunc(crashes, last.Crashes, isSame) || (wasOutdated && len(crashes) > 0) || isReminder {
 		w.changes++
 	}
 	w.readings[machine] = decide.CrashReading{AskedAt: askedAt, Crashes: crashes}

@@ -22,7 +22,7 @@ func TestResetsAreReportedOnceAndStartNothing(t *testing.T) {
 		w.pass(3 * faultReportGap)
 		w.wantSent("")
 		events := w.events()
-		if len(events) != 2 || !strings.Contains(events[0], "watchdog has reset VM vm0 on n1") || !strings.Contains(events[1], "VMs vm1 and vm2 on n1") {
+		if len(events) != 2 || !strings.Contains(events[0], "watchdog has reset VM vm0 on n1") || !strings.Contains(events[1], "VMs vm1, vm2 on n1") {
 			t.Errorf("the events are %q", events)
 		}
 	})

@@ -477,7 +477,7 @@ func TestForecastNamesWhatWouldStayDown(t *testing.T) {
 		w.addVM("RUNNING", n1).Needs.Requirements = []string{"ID = "}
 		w.addVM("POWEROFF", n1)
 		w.addVM("RUNNING", n2)
-		forecast, err := w.restarter().Forecast(t.Context(), "n1")
+		forecast, err := w.restarter().Forecast(w.t.Context(), "n1")
 		if err != nil || !slices.Equal(forecast.Starts["n2"], []int{0}) || !slices.Equal(forecast.Starts["n3"], []int{1}) || len(forecast.Waits) != 2 {
 			t.Fatalf("%+v, %v", forecast, err)
 		}
