@@ -20,14 +20,22 @@ func (s *Inventory) SuspectAfterLoss(vm int, lost *Host, heard core.Time, wasSta
 	case wasStarting && last.HostID == lost.ID && !last.Run.IsZero():
 		sinceStart = s.Wall(heard).Sub(last.Run)
 	case restart.To == lost.Name:
-		lastHeard := opennebula.Instant{At: heard, Wall: s.wallOfLastHeartbeat(lost, heard)}
-		sinceStart = max(lastHeard.Sub(restart.Instant()), 0) // it has run there, although it was recorded after the last heartbeat
+		sinceStart = s.timeUntilLoss(restart.Instant(), lost, heard)
 	default:
 		return
 	}
 	if sinceStart >= 0 && sinceStart < opennebula.Probation {
 		s.Suspects[vm] = opennebula.Suspicion{Host: lost.Name}
 	}
+}
+
+// timeUntilLoss returns how long after a restart its host was last heard. It is 0 if the restart was recorded after that.
+func (s *Inventory) timeUntilLoss(restart opennebula.Instant, lost *Host, heard core.Time) time.Duration {
+	lastHeard := opennebula.Instant{At: heard, Wall: s.wallOfLastHeartbeat(lost, heard)}
+	// The restart has the holder's wall clock, and the history that of the leaders. If theirs is behind, only the distance between two
+	// events shows the time that cluster time has skipped. That distance is wrong if two leaders disagree, so it has a limit.
+	byHistory := min(lastHeard.Wall.Sub(s.EarliestWall(restart.At)), s.Instant().Sub(restart))
+	return max(lastHeard.Sub(restart), byHistory, 0)
 }
 
 // suspectAfterCrash makes suspects of the other VMs that keepone has started on a host shortly before a VM died there.
