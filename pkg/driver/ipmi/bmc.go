@@ -89,6 +89,8 @@ func call[T any](parent context.Context, b *BMC, verb string, f func(context.Con
 // tries runs f with the session, and with a new one if the old one does not respond. The caller must hold turn.
 func tries[T any](ctx context.Context, b *BMC, f func(context.Context, *session) (T, error)) (T, error) {
 	var previous error
+	// Each node checks every BMC all day, so one that has long been unreachable gets a single login.
+	triesOnce := isCheck(ctx) && b.pause == lastPause
 	for {
 		err := b.ready(ctx)
 		if err == nil {
@@ -104,7 +106,7 @@ func tries[T any](ctx context.Context, b *BMC, f func(context.Context, *session)
 		if errors.Is(err, ErrUnreachable) && errors.Is(previous, ErrBusy) && ctx.Err() != nil {
 			err = previous // the time was spent on a BMC that responds
 		}
-		if !retryable(err) || ctx.Err() != nil {
+		if !retryable(err) || ctx.Err() != nil || (triesOnce && errors.Is(err, ErrUnreachable)) {
 			var none T
 			return none, err
 		}

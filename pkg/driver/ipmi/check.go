@@ -36,6 +36,8 @@ func (b *BMC) Check(ctx context.Context) (Report, error) {
 // checkKey marks the context of a check.
 type checkKey struct{}
 
+func isCheck(ctx context.Context) bool { return ctx.Value(checkKey{}) != nil }
+
 // BeginCheck returns the context for the calls of a check, and a function that closes their session unless other calls use it.
 func (b *BMC) BeginCheck(ctx context.Context) (_ context.Context, end func()) {
 	return context.WithValue(ctx, checkKey{}, true), b.closeUnlessUsed
@@ -43,7 +45,7 @@ func (b *BMC) BeginCheck(ctx context.Context) (_ context.Context, end func()) {
 
 // noteUse records a call that is no check. More calls usually follow it, and a fence must not wait for another login.
 func (b *BMC) noteUse(ctx context.Context) {
-	if ctx.Value(checkKey{}) != nil {
+	if isCheck(ctx) {
 		return
 	}
 	now := time.Now()

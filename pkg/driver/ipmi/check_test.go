@@ -1,7 +1,9 @@
 package ipmi_test
 
 import (
+	"context"
 	"errors"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -71,5 +73,33 @@ func TestCheckKeepsTheSessionOfAFence(t *testing.T) {
 	wantPower(t, bmc, ipmi.On)
 	if logins.Load() > 0 {
 		t.Error("the second reading needed another login")
+	}
+}
+
+func TestCheckOfABMCThatStaysUnreachableLogsInOnce(t *testing.T) {
+	var logins atomic.Int32
+	closed, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = closed.Close()
+	bmc := open(t, fakeBMC(t, testGUID), func(c *ipmi.Config) {
+		c.Address = closed.LocalAddr().String()
+		c.Limit = 2 * time.Second
+		c.Password = func() (string, error) { logins.Add(1); return testPassword, nil }
+	})
+	count := func(call func(context.Context) error) int32 {
+		logins.Store(0)
+		if err := call(t.Context()); !errors.Is(err, ipmi.ErrUnreachable) {
+			t.Fatalf("got %v", err)
+		}
+		return logins.Load()
+	}
+	check := func(ctx context.Context) error { _, err := bmc.Check(ctx); return err }
+	if first, later, ofFence := count(check), count(check), count(bmc.Off); first < 2 || later != 1 || ofFence < 2 {
+		t.Errorf("the first check has tried %d logins, the next one %d, and a power-off %d", first, later, ofFence)
+	}
+	if one, next := check(t.Context()), check(t.Context()); one.Error() != next.Error() {
+		t.Errorf("the same fault has two texts: %q and %q", one, next)
 	}
 }

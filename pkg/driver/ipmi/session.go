@@ -91,9 +91,18 @@ func (b *BMC) dial(ctx context.Context) (*session, error) {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "udp", net.JoinHostPort(b.host, strconv.Itoa(b.port)))
 	if err != nil {
-		return nil, fmt.Errorf("%w (%w)", ErrUnreachable, err)
+		return nil, unreachable(err)
 	}
 	return &session{conn: conn, pace: b.pace}, nil
+}
+
+// unreachable returns ErrUnreachable with its cause. It omits the socket's addresses: the local port differs with each
+// login, so the same fault would be reported as a new one each time.
+func unreachable(cause error) error {
+	if failed, ok := errors.AsType[*net.OpError](cause); ok {
+		cause = failed.Err
+	}
+	return fmt.Errorf("%w (%w)", ErrUnreachable, cause)
 }
 
 // power reads the chassis' power (IPMI 2.0 §28.2).
@@ -230,7 +239,7 @@ func (s *session) exchange(ctx context.Context, step int, question func() []byte
 		}
 		s.sent = append(s.sent, time.Now())
 		if _, err := s.conn.Write(datagram); err != nil {
-			return nil, fmt.Errorf("%w (%w)", ErrUnreachable, err)
+			return nil, unreachable(err)
 		}
 		answer, err := s.receive(take, &passed)
 		if err == nil {
@@ -238,11 +247,11 @@ func (s *session) exchange(ctx context.Context, step int, question func() []byte
 			return answer, nil
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) { // the host reports that nothing listens there
-			return nil, fmt.Errorf("%w (%w)", ErrUnreachable, cmp.Or(passed, err))
+			return nil, unreachable(cmp.Or(passed, err))
 		}
 	}
 	if passed != nil {
-		return nil, fmt.Errorf("%w (%w)", ErrUnreachable, passed)
+		return nil, unreachable(passed)
 	}
 	return nil, ErrUnreachable
 }
