@@ -110,7 +110,7 @@ func Parse(body []byte) (Answer, error) {
 
 func parseXML(body []byte) (Answer, error) {
 	var response methodResponse
-	if err := xml.Unmarshal(replaceInvalidXML(body), &response); err != nil {
+	if err := newDecoder(bytes.NewReader(replaceInvalidXML(body)), maxEnvelopeElements).Decode(&response); err != nil {
 		return Answer{}, fmt.Errorf("response is not XML-RPC (%s): %q", SyntaxError(err), Excerpt(string(body)))
 	}
 	if response.Fault != nil {

@@ -163,7 +163,7 @@ func (c *Client) checkGroup(ctx context.Context) error {
 		XMLName xml.Name `xml:"USER"`
 		Groups  []int    `xml:"GROUPS>ID"`
 	}
-	if err := xml.Unmarshal([]byte(answer.Text()), &user); err != nil { // the text has a hash of the password
+	if err := xmlrpc.Unmarshal(answer.Text(), &user); err != nil { // the text has a hash of the password
 		return fmt.Errorf("read OpenNebula's user %s: %s", c.userName(), xmlrpc.SyntaxError(err))
 	}
 	if !slices.Contains(user.Groups, oneadmin) {

@@ -87,7 +87,7 @@ func (c *Client) Configuration(ctx context.Context) (Configuration, error) {
 		Seconds    int      `xml:"MONITORING_INTERVAL_HOST"`
 		Datastores string   `xml:"DATASTORE_LOCATION"`
 	}
-	if err := xml.Unmarshal([]byte(answer.Text()), &config); err != nil {
+	if err := xmlrpc.Unmarshal(answer.Text(), &config); err != nil {
 		return Configuration{}, fmt.Errorf("read OpenNebula's configuration: %s", xmlrpc.SyntaxError(err))
 	}
 	return Configuration{MonitoringInterval: time.Duration(config.Seconds) * time.Second, Datastores: cmp.Or(config.Datastores, defaultDatastores)}, nil

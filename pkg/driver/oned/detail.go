@@ -121,7 +121,7 @@ type vmDocument struct {
 
 func parseDetails(payload string) (Details, error) {
 	var v vmDocument
-	if err := xml.Unmarshal([]byte(payload), &v); err != nil {
+	if err := xmlrpc.Unmarshal(payload, &v); err != nil {
 		return Details{}, fmt.Errorf("read a VM of OpenNebula: %s: %q", xmlrpc.SyntaxError(err), xmlrpc.Excerpt(payload))
 	}
 	return v.details(), nil

@@ -2,12 +2,13 @@ package oned
 
 import (
 	"cmp"
-	"encoding/xml"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
 // This file reads the XML of a running domain, because that also shows what the driver's defaults, a RAW section or virsh have added.
@@ -37,7 +38,7 @@ type domainReader struct {
 // ReadDomain compares the output of `virsh dumpxml` for a VM with its template.
 func (d Details) ReadDomain(vm int, text string) (Domain, error) {
 	var root domainElement
-	if err := xml.Unmarshal([]byte(text), &root); err != nil {
+	if err := xmlrpc.Unmarshal(text, &root); err != nil {
 		return Domain{}, fmt.Errorf("read the domain of VM %d: %w", vm, err)
 	}
 	domain := Domain{

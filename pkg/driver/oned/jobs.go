@@ -3,7 +3,6 @@ package oned
 import (
 	"context"
 	"encoding/json"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"slices"
@@ -67,7 +66,7 @@ func (c *Client) CephDisks(ctx context.Context, vm int) (state string, options m
 		return "", nil, err
 	}
 	var v vmDocument
-	if err := xml.Unmarshal([]byte(answer.Text()), &v); err != nil {
+	if err := xmlrpc.Unmarshal(answer.Text(), &v); err != nil {
 		return "", nil, fmt.Errorf("read VM %d of OpenNebula: %s", vm, xmlrpc.SyntaxError(err))
 	}
 	options = map[string][]string{}

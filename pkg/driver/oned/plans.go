@@ -2,7 +2,6 @@ package oned
 
 import (
 	"context"
-	"encoding/xml"
 	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
@@ -32,7 +31,7 @@ func (c *Client) Plan(ctx context.Context, cluster int) (Plan, error) {
 			State int `xml:"STATE"`
 		} `xml:"PLAN>ACTION"`
 	}
-	if err := xml.Unmarshal([]byte(answer.Text()), &stored); err != nil {
+	if err := xmlrpc.Unmarshal(answer.Text(), &stored); err != nil {
 		return Plan{}, fmt.Errorf("read cluster %d of OpenNebula: %s", cluster, xmlrpc.SyntaxError(err))
 	}
 	plan := Plan{IsRunning: stored.State == applying}

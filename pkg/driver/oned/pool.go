@@ -5,19 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
-// maxObjects limits how many objects of one response are read. oned runs in a container whose root user keepone
-// does not trust, and a response has room for millions of empty ones.
+// maxObjects limits how many objects of one response are read. It has room for millions of empty ones.
 const maxObjects = 20_000
 
 // parsePool calls add for each object of a pool, such as <HOST> in <HOST_POOL>. It holds one object at
 // a time.
 func parsePool[T any](payload, pool, object string, add func(T)) error {
-	decoder := xml.NewDecoder(strings.NewReader(payload))
+	decoder := xmlrpc.NewDecoder(payload)
 	root, objects := false, 0
 	for {
 		token, err := decoder.Token()
@@ -42,6 +40,7 @@ func parsePool[T any](payload, pool, object string, add func(T)) error {
 			return fmt.Errorf("%s has more than %d objects", pool, maxObjects)
 		default:
 			objects++
+			decoder.BeginObject()
 			var one T
 			if err := decoder.DecodeElement(&one, &start); err != nil {
 				return fmt.Errorf("read a %s of OpenNebula: %s", object, xmlrpc.SyntaxError(err))

@@ -4,6 +4,8 @@ import (
 	"encoding/xml"
 	"slices"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
 // Raw describes what RAW sections add to a VM. OpenNebula copies their text into the domain for libvirt, and knows nothing
@@ -73,7 +75,7 @@ func parseRaw(text string) Raw {
 		return raw
 	}
 	var domain domainElement
-	if err := xml.Unmarshal([]byte("<raw>"+text+"</raw>"), &domain); err != nil {
+	if err := xmlrpc.Unmarshal("<raw>"+text+"</raw>", &domain); err != nil {
 		return Raw{MayWrite: true}
 	}
 	for _, e := range domain.Children {

@@ -3,7 +3,6 @@ package oned
 import (
 	"cmp"
 	"context"
-	"encoding/xml"
 	"fmt"
 	"strings"
 
@@ -143,7 +142,7 @@ func (c *Client) Endpoints(ctx context.Context) (Endpoints, error) {
 		HostName []string `xml:"HOSTNAME"`
 		OneGate  []string `xml:"ONEGATE_ENDPOINT"`
 	}
-	if err := xml.Unmarshal([]byte(answer.Text()), &config); err != nil { // the text may contain the database's password
+	if err := xmlrpc.Unmarshal(answer.Text(), &config); err != nil { // the text may contain the database's password
 		return Endpoints{}, fmt.Errorf("read OpenNebula's configuration: %s", xmlrpc.SyntaxError(err))
 	}
 	return Endpoints{HostName: firstOf(config.HostName), OneGate: firstOf(config.OneGate)}, nil

@@ -88,7 +88,7 @@ func parseTraces(payload, datastores string) (Traces, error) {
 		Disks      []vmDisk       `xml:"TEMPLATE>DISK"`
 		NICs       []addressedNIC `xml:"TEMPLATE>NIC"`
 	}
-	if err := xml.Unmarshal([]byte(payload), &v); err != nil {
+	if err := xmlrpc.Unmarshal(payload, &v); err != nil {
 		return Traces{}, fmt.Errorf("read a VM of OpenNebula: %s: %q", xmlrpc.SyntaxError(err), xmlrpc.Excerpt(payload))
 	}
 	var found Traces

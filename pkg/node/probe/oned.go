@@ -54,7 +54,7 @@ func parseRaft(body []byte) (raftState, error) {
 		XMLName xml.Name `xml:"RAFT"`
 		State   string   `xml:"STATE"`
 	}
-	if err := xml.Unmarshal([]byte(payload), &raft); err != nil {
+	if err := xmlrpc.Unmarshal(payload, &raft); err != nil {
 		return 0, fmt.Errorf("raft status is not XML (%s): %q", xmlrpc.SyntaxError(err), xmlrpc.Excerpt(payload))
 	}
 	state, err := strconv.Atoi(strings.TrimSpace(raft.State))

@@ -59,7 +59,7 @@ func LCMState(ctx context.Context, address, session string, vm int) (int, error)
 		XMLName xml.Name `xml:"VM"`
 		State   *int     `xml:"LCM_STATE"`
 	}
-	if err := xml.Unmarshal([]byte(answer.Text()), &document); err != nil {
+	if err := xmlrpc.Unmarshal(answer.Text(), &document); err != nil {
 		return 0, fmt.Errorf("read VM %d: %w", vm, err)
 	}
 	if document.State == nil {
