@@ -15,9 +15,9 @@ func leaveCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave SERVICE",
 		Short: "Turn a service into a plain LXC container on this node",
-		Long: "Removes keepone's hook and programs from OpenNebula, stops the service, and copies its container to this node's disk. " +
-			"It then marks the volume so that keepone never starts it again, and starts the container with LXC, at the same address. " +
-			"The front-end is unavailable during the copy, and VMs keep running.\n\n" +
+		Long: "Copies the container to this node's disk while it runs. Then it removes keepone's hook and programs from OpenNebula, stops the " +
+			"service, and copies what has changed. Finally it marks the volume so that keepone never starts it again, and starts the container with LXC, at the same address. " +
+			"The front-end is unavailable during the second copy, and VMs keep running.\n\n" +
 			"After an interruption, repeat the command on the same node. Afterwards, `keepone ceph setup --remove` prints the commands " +
 			"that remove keepone from Ceph.",
 		Args:    cobra.ExactArgs(1),
@@ -32,6 +32,7 @@ func leaveCommand(c *console.Console) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.Path, "path", leave.DefaultPath, "`directory` of LXC's containers")
 	cmd.Flags().BoolVar(&o.KeepHooks, "keep-hooks", false, "do not remove keepone from OpenNebula, because that does not respond")
+	cmd.Flags().BoolVar(&o.Offline, "offline", false, "stop the service first, and copy it in one pass without a snapshot")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "copy a volume that has been left before, because that container is gone permanently")
 	return cmd
 }

@@ -2,11 +2,15 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/admin/requests"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
 // MethodExport does a step of `keepone leave` with the volume of a stopped service: ExportRequest → api.Progress lines → nothing.
@@ -15,7 +19,7 @@ const MethodExport = "volume-export"
 // ExportRequest copies a volume into a container of LXC, or retires the volume.
 type ExportRequest struct {
 	Service core.ServiceName
-	// Dir is a directory on this node. Its ExportedRoot is replaced, and it gets the file ExportedConfig.
+	// Dir is a directory on this node. Its ExportedRoot is replaced or updated, and it gets the file ExportedConfig.
 	Dir  string
 	Copy Copy
 	// Retire marks the volume instead, so that no node starts it again.
@@ -86,4 +90,51 @@ func exportOperations(level int) []core.OperationKind {
 		return []core.OperationKind{core.OperationBackup, core.OperationGrow}
 	}
 	return []core.OperationKind{core.OperationLeave}
+}
+
+// MethodCopyInAdvance copies a snapshot of a running service, so that MethodExport only has to copy the later changes:
+// ExportRequest → api.Progress lines → nothing. It is canceled when its caller disconnects.
+const MethodCopyInAdvance = "volume-copy-in-advance"
+
+// CopyClone copies a new snapshot to this node, see rehearsal.Runner.Copy.
+type CopyClone func(ctx, daemon context.Context, service core.ServiceSpec, job rehearsal.CopyJob, say func(string)) (left, err error)
+
+// CanCopyInAdvance reports whether a node can clone the volume of a running service.
+func CanCopyInAdvance(state *core.State, service core.ServiceName, node core.NodeName) bool {
+	spec, grant := state.Spec.Service(service), state.Services[service].Grant
+	if spec == nil || grant == nil || grant.Phase != core.PhaseRunning || !spec.Volume.HasSnapshots() {
+		return false
+	}
+	return !spec.Volume.Thin || grant.Node == node
+}
+
+func (s *Server) copyInAdvance(caller context.Context, c requests.Caller, request ExportRequest, send func(any) error) (struct{}, error) {
+	state := s.Cluster.State()
+	switch {
+	case !CanCopyInAdvance(&state, request.Service, s.Node):
+		return struct{}{}, rpc.Refuse("%s can't clone the volume of %s: repeat the command", s.Node, request.Service)
+	case !filepath.IsAbs(request.Dir):
+		return struct{}{}, rpc.Refuse("%q is not an absolute path", request.Dir)
+	}
+	spec := *state.Spec.Service(request.Service)
+	return requests.Detach(caller, s.Server, requests.NewProgress(caller, send).Say, func(daemon context.Context, say func(string)) (struct{}, error) {
+		cloning, err := s.Begin(daemon, c.Name, core.OperationRehearsal, spec.Name, "")
+		if err != nil {
+			return struct{}{}, err
+		}
+		defer cloning.End()
+		ctx, cancel := clock.WithCancelCause(caller)
+		if spec.Volume.Thin {
+			defer clock.Go(ctx, func(ctx context.Context) { s.endWhenHeld(ctx, spec.Name, cancel) })()
+		}
+		defer cancel(nil)
+		left, err := s.CopyClone(ctx, daemon, spec, rehearsal.CopyJob{Dir: request.Dir, Began: time.Now(), StallLimit: stallTimeout}, say)
+		if err != nil {
+			return struct{}{}, errors.Join(err, leftOf(err, left))
+		}
+		if left != nil { // the daemon tries again
+			say("the clone is not removed yet: " + left.Error())
+		}
+		return struct{}{}, nil
+	})
 }

@@ -22,6 +22,7 @@ type Server struct {
 	Rehearse   Rehearse
 	// DrillRestore executes a restore drill on this node.
 	DrillRestore DrillRestore
+	CopyClone    CopyClone
 	Inspector    plugin.Inspector
 	// OnBattery returns the names of the UPSes that run on their batteries. It may be nil.
 	OnBattery func(*core.State) []string
@@ -34,6 +35,7 @@ func Register(d *plugin.Daemon) {
 	rehearsals := newRehearsals(d)
 	s := &Server{
 		Server: d.Requests, Jobs: jobsOf(d), Inspector: d.Inspector, Rehearse: rehearsals.Run, DrillRestore: rehearsals.Drill,
+		CopyClone: rehearsals.Copy,
 		RunCommand: func(ctx context.Context, service core.ServiceName, argv []string, out io.Writer) (int, error) {
 			return runInService(ctx, d.Containers, service, argv, out)
 		},
@@ -56,6 +58,7 @@ func (s *Server) Handle() {
 	s.handleBackups()
 	requests.Handle(s.Server, MethodCreate, rpc.AccessChange, s.changeVolume)
 	requests.Handle(s.Server, MethodExport, rpc.AccessChange, s.export)
+	requests.Handle(s.Server, MethodCopyInAdvance, rpc.AccessChange, s.copyInAdvance)
 	requests.Handle(s.Server, MethodGrow, rpc.AccessChange, s.growVolume)
 	requests.Handle(s.Server, MethodTakeSnapshot, rpc.AccessChange, s.volumeSnapshot)
 	requests.Handle(s.Server, MethodListSnapshots, rpc.AccessRead, s.volumeSnapshots)

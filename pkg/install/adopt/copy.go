@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/driver/rsync"
 	"github.com/keepone-ha/keepone/pkg/driver/ssh"
 )
 
@@ -106,12 +107,8 @@ func (c copier) args(dir string) []string {
 	for _, option := range c.machine.client().Args() {
 		shell = append(shell, "'"+strings.ReplaceAll(option, "'", "''")+"'") // rsync's own quoting
 	}
-	args := []string{
-		"--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids", "--delete",
-		// Without it, times count as equal if they are in the same second: a later write would be missed.
-		"--modify-window=-1",
-		"--no-inc-recursive", "--info=progress2", "--timeout=300", "--filter=merge " + c.rules, "--rsh=" + strings.Join(shell, " "),
-	}
+	args := append(rsync.ExactCopy(),
+		"--no-inc-recursive", "--info=progress2", "--timeout=300", "--filter=merge "+c.rules, "--rsh="+strings.Join(shell, " "))
 	if c.machine.needsSudo() {
 		args = append(args, "--rsync-path="+ssh.AsRoot("rsync"))
 	}

@@ -28,7 +28,7 @@ func (d *departure) check(snapshot api.Snapshot) error {
 	hasBegun := d.copyID != ""
 	isRunning := state.Services[d.Service].Grant != nil
 	switch {
-	case !hasBegun && d.hasEntries():
+	case !d.has(markFile) && d.hasEntries():
 		return fmt.Errorf("%s exists already: move it away, or choose another directory with --path", d.dir)
 	case d.has("config"): // it may have newer data than the volume
 		return fmt.Errorf("an earlier `keepone leave` has moved %s to %s. If that container is stopped, and keepone has not run the service since, `%s` starts it",

@@ -33,7 +33,7 @@ import (
 const DefaultPath = "/var/lib/lxc"
 
 const (
-	// markFile marks a directory that this command has created. It contains the ID of the copy.
+	// markFile marks a directory that this command has created. It contains the ID of the copy, once the service may have been stopped.
 	markFile = "left-keepone"
 	// lxcTimeout is the timeout for a command of LXC.
 	lxcTimeout = 2 * time.Minute
@@ -44,6 +44,7 @@ type Options struct {
 	Service   core.ServiceName
 	Path      string // directory of LXC's containers
 	KeepHooks bool   // don't remove keepone from OpenNebula, which may not respond
+	Offline   bool   // stop the service before anything is copied
 	Force     bool   // the container of an earlier departure is gone
 }
 
@@ -52,7 +53,7 @@ type departure struct {
 	Options
 	c      *console.Console
 	dir    string // of the container
-	copyID string // empty until the directory is prepared
+	copyID string // empty until the service is about to be stopped
 }
 
 // Run moves the container, or continues an interrupted move.
@@ -117,11 +118,22 @@ func lock(path string) (unlock func(), err error) {
 // move does everything but the start of the container.
 func (d *departure) move(ctx context.Context, before api.Snapshot) error {
 	d.nameOpenRepairs(before)
-	if err := d.c.Confirm(ctx, fmt.Sprintf("%s stops, and is copied to %s on %s. It is unavailable during the copy, and VMs keep running. Afterwards it runs "+
-		"there without keepone: neither it nor the VMs are restarted after a failure.", d.Service, d.dir, before.Facts.Self)); err != nil {
+	inAdvance := !d.Offline && volume.CanCopyInAdvance(&before.State, d.Service, before.Facts.Self)
+	plan := "%s stops, and is copied to %s on %s. It is unavailable during the whole copy"
+	if inAdvance {
+		plan = "%s is copied to %s on %s while it runs. It then stops, and is unavailable while the last changes are copied"
+	}
+	if err := d.c.Confirm(ctx, fmt.Sprintf(plan+", and VMs keep running. Afterwards it runs there without keepone: neither it nor the VMs are "+
+		"restarted after a failure.", d.Service, d.dir, before.Facts.Self)); err != nil {
 		return err
 	}
-	before, err := d.c.Snapshot(ctx) // the operator may have taken long to confirm
+	isFirstAttempt := !d.has(".")
+	if inAdvance {
+		if err := d.copyInAdvance(ctx, isFirstAttempt); err != nil {
+			return err
+		}
+	}
+	before, err := d.c.Snapshot(ctx) // the confirmation and the copy may have taken long
 	if err != nil {
 		return err
 	}
@@ -134,7 +146,7 @@ func (d *departure) move(ctx context.Context, before api.Snapshot) error {
 			return fmt.Errorf("%w. The service keeps running. --keep-hooks skips this step", err)
 		}
 	}
-	isFirstAttempt := !d.has(".")
+	d.copyID = cmp.Or(d.copyID, rand.Text()[:volume.CopyIDLength])
 	if err := d.prepareDirectory(); err != nil {
 		return err
 	}
@@ -152,6 +164,21 @@ func (d *departure) move(ctx context.Context, before api.Snapshot) error {
 		return fmt.Errorf("%w. The front-end is stopped, and no data is lost. Repeat the command", err)
 	}
 	return errors.Join(os.Rename(filepath.Join(d.dir, volume.ExportedConfig), filepath.Join(d.dir, "config")), atomicfile.SyncDir(d.dir))
+}
+
+// copyInAdvance copies a snapshot. The cloud stays protected meanwhile.
+func (d *departure) copyInAdvance(ctx context.Context, isFirstAttempt bool) error {
+	if err := d.prepareDirectory(); err != nil {
+		return err
+	}
+	err := d.c.CallAttended(ctx, volume.MethodCopyInAdvance, d.request(), nil, "the copy is cancelled")
+	if err == nil {
+		return nil
+	}
+	if isFirstAttempt && ctx.Err() == nil {
+		d.removeUnusedDirectory()
+	}
+	return fmt.Errorf("%w. keepone still runs the service. Repeat the command, with --offline if the volume can't be cloned", err)
 }
 
 // withWayBack adds to the error of a copy what to do, if this command has stopped the service.
@@ -172,7 +199,6 @@ func (d *departure) removeHooks(ctx context.Context) error {
 }
 
 func (d *departure) prepareDirectory() error {
-	d.copyID = cmp.Or(d.copyID, rand.Text()[:volume.CopyIDLength])
 	if err := os.MkdirAll(d.dir, 0o750); err != nil {
 		return err
 	}

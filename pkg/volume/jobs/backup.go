@@ -24,14 +24,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/pkg/volume/backup/place"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
 )
 
-const (
-	// progressInterval is how often a backup reports its progress.
-	progressInterval = 5 * time.Second
-	// stallTimeout cancels an export that has received no data for this long, so that the next backup can begin.
-	stallTimeout = 30 * time.Minute
-)
+// stallTimeout cancels an export that has received no data for this long, so that the next backup can begin.
+const stallTimeout = 30 * time.Minute
 
 // runBackup executes one BackupJob and prints a BackupNews line for each step.
 func runBackup(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
@@ -179,7 +176,7 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, list backup.
 		}
 		h.taken = plan.Snapshot
 	}
-	ctx, progress, stop := h.watch(ctx, "the volume")
+	ctx, report, stop := h.watch(ctx, "the volume")
 	defer stop()
 	identity, err := h.ownVolume(ctx, dir, list, plan, source)
 	if err != nil {
@@ -194,7 +191,7 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, list backup.
 			return context.Cause(ctx)
 		}
 		return err
-	}, progress)
+	}, report)
 	if err != nil {
 		return written, h.explain(err)
 	}
@@ -203,24 +200,24 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, list backup.
 }
 
 // watch returns a function that reports progress, and a context that is canceled when there is none for stallTimeout.
-func (h *backupHelper) watch(ctx context.Context, source string) (watched context.Context, progress func(backup.Progress), stop func()) {
+func (h *backupHelper) watch(ctx context.Context, source string) (watched context.Context, report func(backup.Progress), stop func()) {
 	watched, cancel := context.WithCancelCause(ctx)
 	stalled := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no data came from %s for %s", source, stallTimeout)) })
-	said := time.Now()
-	progress = func(p backup.Progress) {
+	meter := progress.NewMeter()
+	report = func(p backup.Progress) {
 		stalled.Reset(stallTimeout)
 		h.watchdog.feed()
-		if time.Since(said) < progressInterval {
+		rate, isDue := meter.Count(p.Bytes)
+		if !isDue {
 			return
 		}
-		said = time.Now()
 		if p.Checks {
-			h.step("%s read back", terminal.Size(p.Bytes))
+			h.step("%s read back, %s", terminal.Size(p.Bytes), rate)
 		} else {
-			h.step("%s written, at %s of the volume", terminal.Size(p.Bytes), terminal.Size(p.Position))
+			h.step("%s written, at %s of the volume, %s", terminal.Size(p.Bytes), terminal.Size(p.Position), rate)
 		}
 	}
-	return watched, progress, func() {
+	return watched, report, func() {
 		stalled.Stop()
 		cancel(nil)
 	}

@@ -6,27 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/fault"
-	"github.com/keepone-ha/keepone/pkg/base/program"
-	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/driver/lxc"
-	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/storage"
-	"github.com/keepone-ha/keepone/pkg/storage/blockfs"
 	"github.com/keepone-ha/keepone/pkg/storage/lun"
 	"github.com/keepone-ha/keepone/pkg/storage/rbd"
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 	"github.com/keepone-ha/keepone/pkg/volume"
-	"github.com/keepone-ha/keepone/pkg/volume/progress"
 )
-
-// localTimeout is the timeout for the flush of the copy to the node's disk, which may have a fifth of the node's memory to write.
-const localTimeout = 6 * time.Hour
 
 // exportImage copies the files of an image while it holds the image's lock.
 func exportImage(ctx context.Context, v storage.Volume, order volume.ExportJob, step func(string, ...any)) error {
@@ -103,44 +90,4 @@ func checkExportable(v storage.Volume, to volume.Copy, making, adoption, rollbac
 		return &fault.Failure{Code: fault.CodeImageUnfinished, Message: fmt.Sprintf("the volume %s has an unfinished rollback: start the service first", v.Spec.Name())}
 	}
 	return nil
-}
-
-// exportFiles copies a mounted volume. It writes the config last, when all files are on the disk.
-func exportFiles(ctx context.Context, mount string, order volume.ExportJob, step func(string, ...any)) error {
-	own, err := os.ReadFile(filepath.Join(mount, "config"))
-	if err != nil {
-		return fmt.Errorf("read the container's config: %w", err)
-	}
-	config, err := lxc.StandaloneConfig(string(own), order.Service, order.Dir)
-	if err != nil {
-		return err
-	}
-	root, configFile := filepath.Join(order.Dir, volume.ExportedRoot), filepath.Join(order.Dir, volume.ExportedConfig)
-	removeCopy := func() error { return errors.Join(os.RemoveAll(configFile), os.RemoveAll(root)) }
-	if err := progress.Unwatched(ctx, removeCopy); err != nil {
-		return fmt.Errorf("remove an earlier copy: %w", err)
-	}
-	source, err := blockfs.UsageOf(ctx, mount)
-	if err != nil {
-		return err
-	}
-	step("copy %s to %s", terminal.Size(source.Used), root)
-	report := func(t progress.Traffic) {
-		step("%s of about %s copied", terminal.Size(min(t.Read, source.Used)), terminal.Size(source.Used))
-	}
-	err = progress.Follow(mount, report, func() error {
-		// With --preserve=xattr, cp fails if it can't copy an attribute, such as the capabilities of a program.
-		_, err := program.RunDependent(ctx, "cp", "--archive", "--preserve=xattr", "--no-target-directory", filepath.Join(mount, "rootfs"), root)
-		return err
-	})
-	if err != nil {
-		return errors.Join(fmt.Errorf("copy the container: %w", err), removeCopy()) // it may have filled the node's disk
-	}
-	step("flush the copy")
-	ctx, cancel := context.WithTimeout(ctx, localTimeout)
-	defer cancel()
-	if err := progress.Unwatched(ctx, func() error { return release.SyncJobMount(ctx, root) }); err != nil {
-		return err
-	}
-	return atomicfile.Write(configFile, []byte(config), 0o640)
 }

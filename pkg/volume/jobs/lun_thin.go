@@ -19,6 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage/rollback"
 	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
@@ -165,7 +166,7 @@ func (lunBackend) runClone(ctx context.Context, r clone, v storage.Volume) (err 
 	if err != nil {
 		return err
 	}
-	return mounted(ctx, device, v.RunDir, v.Spec.FS, r.step, func(mount string) error { return r.keepRunning(ctx, mount) })
+	return mounted(ctx, device, v.RunDir, v.Spec.FS, r.step, func(mount string) error { return r.use(ctx, mount) })
 }
 
 func (r clone) restoreIntoThin(ctx context.Context) (device string, _ *rehearsal.Restored, err error) {
@@ -203,11 +204,10 @@ func restoreInto(ctx context.Context, device string, from backup.Source, chain [
 	if err != nil {
 		return fmt.Errorf("open the volume: %w", err)
 	}
-	said := time.Now()
+	meter := progress.NewMeter()
 	return errors.Join(backup.Restore(ctx, from, chain, &deviceImage{File: f}, func(b backup.Backup, p backup.Progress) {
-		if time.Since(said) >= progressInterval {
-			said = time.Now()
-			step("%s of %s restored", terminal.Size(p.Bytes), terminal.Size(b.Size))
+		if rate, isDue := meter.Count(p.Bytes); isDue {
+			step("%s of %s restored, %s", terminal.Size(p.Bytes), terminal.Size(b.Size), rate)
 		}
 	}), withWriteReports(device, step, f.Sync), f.Close())
 }

@@ -179,14 +179,18 @@ func prepareFileSystem(ctx context.Context, device, fs string, isNew bool, step 
 		step("create file system %s", fs)
 		return withWriteReports(device, step, func() error { return blockfs.Format(ctx, device, fs) })
 	}
-	report := func(t progress.Traffic) { step("check the file system: %s read", terminal.Size(t.Read)) }
+	report := func(t progress.Traffic) {
+		step("check the file system: %s read, %s", terminal.Size(t.Read), t.ReadRate)
+	}
 	return progress.Follow(device, report, func() error { return blockfs.Check(ctx, device, fs) })
 }
 
 // unmountWrittenBack writes back a job's file system, and unmounts it. That takes long on slow storage, because up to a fifth of
 // the node's memory may be dirty. An unmount alone would not return the errors of those writes.
 func unmountWrittenBack(ctx context.Context, device, mount string, step func(string, ...any)) error {
-	report := func(t progress.Traffic) { step("flush the volume: %s written", terminal.Size(t.Written)) }
+	report := func(t progress.Traffic) {
+		step("flush the volume: %s written, %s", terminal.Size(t.Written), t.WriteRate)
+	}
 	return progress.Follow(device, report, func() error {
 		if err := release.SyncJobMount(ctx, mount); err != nil {
 			return err
@@ -197,7 +201,7 @@ func unmountWrittenBack(ctx context.Context, device, mount string, step func(str
 
 // withWriteReports calls work, and reports what it writes to a device.
 func withWriteReports(device string, step func(string, ...any), work func() error) error {
-	return progress.Follow(device, func(t progress.Traffic) { step("%s written", terminal.Size(t.Written)) }, work)
+	return progress.Follow(device, func(t progress.Traffic) { step("%s written, %s", terminal.Size(t.Written), t.WriteRate) }, work)
 }
 
 // mounted calls use while the device is mounted below dir. After a success all data is on the device, unless ctx was done first.

@@ -76,7 +76,7 @@ func (rbdBackend) runClone(ctx context.Context, r clone, v storage.Volume) error
 	}
 	if err = holder.Lock(ctx); err == nil { // a new image has no other client
 		const isNew = false
-		err = useVolume(ctx, v, holder, isNew, r.step, func(mount string) error { return r.keepRunning(ctx, mount) })
+		err = useVolume(ctx, v, holder, isNew, r.step, func(mount string) error { return r.use(ctx, mount) })
 	}
 	return errors.Join(err, holder.Close())
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/storage"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
@@ -48,6 +49,11 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if order.Copy != nil {
+		var stop context.CancelFunc
+		ctx, stop = progress.WithWatchdog(ctx, order.Copy.StallLimit)
+		defer stop()
+	}
 	restart := make(chan struct{})
 	go func() { // returns with the caller
 		defer cancel()
@@ -63,7 +69,10 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		}
 	}()
 	out := json.NewEncoder(stdout)
-	r := clone{Job: order, restart: restart, report: func(n rehearsal.News) { _ = out.Encode(n) }} // without a caller it still cleans up
+	r := clone{Job: order, restart: restart, report: func(n rehearsal.News) {
+		progress.Advance(ctx)
+		_ = out.Encode(n) // without a caller it still cleans up
+	}}
 	unlock, err := r.lock()
 	if err == nil {
 		defer unlock()
@@ -162,6 +171,18 @@ func (r clone) kill(ctx context.Context) error {
 // run clones the snapshot or restores the backup, and keeps the container running until ctx is done.
 func (r clone) run(ctx context.Context, v storage.Volume) error {
 	return backendFor(v.Spec).runClone(ctx, r, v)
+}
+
+// use runs or copies the container in the mounted clone.
+func (r clone) use(ctx context.Context, mount string) error {
+	if r.Copy == nil {
+		return r.keepRunning(ctx, mount)
+	}
+	if err := (localCopy{dir: r.Copy.Dir, step: r.step}).copyInAdvance(ctx, mount, r.Copy.Began); err != nil {
+		return err
+	}
+	r.report(rehearsal.News{Clone: &rehearsal.CloneRun{Dir: mount}})
+	return nil
 }
 
 // keepRunning starts the container, and again after each restart request.

@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/storage/takeover"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/pkg/volume/backup/place"
+	"github.com/keepone-ha/keepone/pkg/volume/progress"
 )
 
 // restoreVolume creates the image from a chain of backups. Until the restore is complete, it is marked as
@@ -95,12 +96,11 @@ func fillFromBackups(ctx context.Context, v storage.Volume, dir backup.Source, c
 		err = holder.Begin(chain[0].ImageSize)
 	}
 	if err == nil {
-		image, said := &restoredImage{Holder: holder}, time.Now()
+		image, meter := &restoredImage{Holder: holder}, progress.NewMeter()
 		err = backup.Restore(ctx, dir, chain, image, func(b backup.Backup, p backup.Progress) {
-			if time.Since(said) >= progressInterval {
-				said = time.Now()
+			if rate, isDue := meter.Count(p.Bytes); isDue {
 				i := slices.IndexFunc(chain, func(other backup.Backup) bool { return other.Number == b.Number })
-				step("%s of %s restored, file %d of %d", terminal.Size(p.Bytes), terminal.Size(b.Size), i+1, len(chain))
+				step("%s of %s restored, file %d of %d, %s", terminal.Size(p.Bytes), terminal.Size(b.Size), i+1, len(chain), rate)
 			}
 		})
 		err = errors.Join(err, image.settle())

@@ -225,7 +225,7 @@ type newContainer struct {
 // write puts the container into the new file system.
 func (c *newContainer) write(ctx context.Context, mount string) error {
 	report := func(t progress.Traffic) {
-		c.step("the volume contains %s, and %s are written", terminal.Size(t.Used), terminal.Size(t.Written))
+		c.step("the volume contains %s, and %s are written, %s", terminal.Size(t.Used), terminal.Size(t.Written), t.WriteRate)
 	}
 	return progress.Follow(mount, report, func() (err error) {
 		if c.order.Debian != nil {

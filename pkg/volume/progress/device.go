@@ -11,18 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Interval is the time between two reports.
-const Interval = 5 * time.Second
-
 // Traffic is what has happened on a block device since Follow was called, in bytes.
 type Traffic struct {
 	Read, Written uint64 // by completed requests
 	// Used is the space that its file system uses, with data that is not written yet. It is 0 if the device was given.
 	Used uint64
+	// ReadRate and WriteRate apply since the last report.
+	ReadRate, WriteRate Rate
 }
 
-// Follow calls work. Meanwhile it calls report after each Interval in which the traffic has changed. path is a block device,
-// or its mount point.
+// Follow calls work. Meanwhile it calls report after 2 s, and after each Interval in which the traffic has changed. path is a
+// block device, or its mount point.
 func Follow(path string, report func(Traffic), work func() error) error {
 	return follow(func() (Traffic, error) { return measure(path) }, report, work)
 }
@@ -39,18 +38,25 @@ func follow(measure func() (Traffic, error), report func(Traffic), work func() e
 	reporter.Go(func() {
 		tick := time.NewTicker(Interval)
 		defer tick.Stop()
-		for last := first; ; {
+		early := time.After(firstReport)
+		last, lastAt := first, time.Now()
+		for {
 			select {
 			case <-done:
 				return
+			case <-early:
 			case <-tick.C:
 			}
 			now, err := measure()
 			if err != nil || now == last { // a device that can't be measured counts as stalled
 				continue
 			}
-			last = now
-			report(Traffic{Read: now.Read - first.Read, Written: now.Written - first.Written, Used: now.Used})
+			took := time.Since(lastAt)
+			report(Traffic{
+				Read: now.Read - first.Read, Written: now.Written - first.Written, Used: now.Used,
+				ReadRate: rateOf(now.Read-last.Read, took), WriteRate: rateOf(now.Written-last.Written, took),
+			})
+			last, lastAt = now, time.Now()
 		}
 	})
 	return work()

@@ -3,6 +3,8 @@ package progress
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,4 +65,22 @@ func TestParseStat(t *testing.T) {
 			t.Errorf("%q was accepted", text)
 		}
 	}
+}
+
+func TestMeter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const perSecond, perFile = 1 << 20, 4 << 20
+		meter, began := NewMeter(), time.Now()
+		var reports []string
+		for bytes := uint64(0); time.Since(began) < 13*time.Second; {
+			time.Sleep(time.Second)
+			bytes = bytes%perFile + perSecond
+			if rate, isDue := meter.Count(bytes); isDue {
+				reports = append(reports, fmt.Sprint(time.Since(began), " ", uint64(rate)))
+			}
+		}
+		if want := []string{"2s 1048576", "7s 1048576", "12s 1048576"}; !slices.Equal(reports, want) {
+			t.Errorf("got %q", reports)
+		}
+	})
 }

@@ -26,12 +26,13 @@ type Job struct {
 
 	// Drill restores the newest backup into the image instead of cloning a snapshot.
 	Drill *backup.Wanted `json:",omitempty"`
+	Copy  *CopyJob       `json:",omitempty"`
 }
 
 // News is one line of a rehearsal.
 type News struct {
 	Step    string         `json:",omitempty"` // for people
-	Clone   *CloneRun      `json:",omitempty"` // the container has started
+	Clone   *CloneRun      `json:",omitempty"` // the container has started, or is copied
 	Done    bool           `json:",omitempty"` // nothing is left
 	Failure *fault.Failure `json:",omitempty"` // why the clone does not run, or in the last line why something is left
 }
@@ -70,7 +71,7 @@ func StartHelper(ctx context.Context, h helper.Helpers, job Job, say func(string
 // which Ceph still lists a dead client of the clone.
 const cleanupTimeout = 2 * time.Minute
 
-// Started waits until the container has started.
+// Started waits until the container has started, or is copied.
 func (p *process) Started(ctx context.Context) (CloneRun, error) {
 	last, err := p.job.Next(ctx, func(n News) helper.Outcome {
 		if n.Step != "" {

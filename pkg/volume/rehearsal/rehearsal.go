@@ -98,33 +98,45 @@ const (
 // Canceling daemon also stops the clean-up, which the next start of the daemon completes. left describes what
 // could not be removed.
 func (r *Runner) Run(ctx, daemon context.Context, o Order, say func(string), out io.Writer) (result Result, left, err error) {
-	service := o.Service.Name
+	left, err = r.withSnapshot(ctx, daemon, o.Service, o.Snapshot, say, func(snapshot string) (left, err error) {
+		o.Snapshot = snapshot
+		result, left, err = r.inClone(ctx, daemon, o, say, out)
+		return left, err
+	})
+	return result, left, err
+}
+
+// withSnapshot calls use, which may clone the snapshot. Without a name it takes a new snapshot, and removes it afterwards.
+func (r *Runner) withSnapshot(
+	ctx, daemon context.Context, spec core.ServiceSpec, snapshot string, say func(string), use func(snapshot string) (left, err error),
+) (left, err error) {
+	service := spec.Name
 	if !r.begin(service) {
-		return result, nil, ErrBusy
+		return nil, ErrBusy
 	}
 	defer r.end(service)
 	if err := r.cleanUp(ctx, service); err != nil { // of an earlier rehearsal
-		return result, nil, fmt.Errorf("remove what an earlier rehearsal left: %w", err)
+		return nil, fmt.Errorf("remove what an earlier rehearsal left: %w", err)
 	}
-	n := note{Volume: o.Service.Volume}
-	if o.Snapshot == "" {
-		o.Snapshot = "rehearsal-" + core.TimeInName(time.Now())
-		n.Snapshot = o.Snapshot
+	n := note{Volume: spec.Volume}
+	if snapshot == "" {
+		snapshot = "rehearsal-" + core.TimeInName(time.Now())
+		n.Snapshot = snapshot
 	}
 	if err := r.write(service, n); err != nil {
-		return result, nil, err
+		return nil, err
 	}
 	if n.Snapshot != "" {
 		say("take a snapshot")
 		err = r.Snapshots.Take(daemon, service, n.Snapshot) // an interrupted one might be taken later, and stay
 	}
 	if err == nil {
-		result, left, err = r.inClone(ctx, daemon, o, say, out)
+		left, err = use(snapshot)
 	}
 	if daemon.Err() == nil && left == nil {
 		left = r.forget(daemon, service, n)
 	}
-	return result, left, err
+	return left, err
 }
 
 func (r *Runner) begin(service core.ServiceName) bool {
