@@ -15,7 +15,7 @@ import (
 
 func vmListCommand(c *console.Console) *cobra.Command {
 	var service string
-	var unprotected bool
+	var unprotected, wait bool
 	list := reportCommand(c, &cobra.Command{
 		Use:   "list",
 		Short: "Show whether each VM would restart if its host failed now",
@@ -26,7 +26,7 @@ func vmListCommand(c *console.Console) *cobra.Command {
 			"The exit code is 1 if OpenNebula can't be queried, or if --unprotected lists a VM.",
 		Example: "keepone vm list\nkeepone vm list --unprotected -o json",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service)})
+		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service), Patience: patience(wait)})
 		if err != nil {
 			return result{}, err
 		}
@@ -39,11 +39,13 @@ func vmListCommand(c *console.Console) *cobra.Command {
 	})
 	list.Flags().BoolVar(&unprotected, "unprotected", false, "only show running VMs that lack full protection")
 	list.Flags().StringVar(&service, "service", "", "only show the VMs of this `service`")
+	waitFlag(list, &wait)
 	return list
 }
 
 func hostListCommand(c *console.Console) *cobra.Command {
 	var service string
+	var wait bool
 	list := reportCommand(c, &cobra.Command{
 		Use:   "list",
 		Short: "Show whether the cluster could lose each KVM host",
@@ -52,7 +54,7 @@ func hostListCommand(c *console.Console) *cobra.Command {
 			"The exit code is 1 if OpenNebula can't be queried.",
 		Example: "keepone host list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service), OnlyHosts: true})
+		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service), OnlyHosts: true, Patience: patience(wait)})
 		if err != nil {
 			return result{}, err
 		}
@@ -64,7 +66,20 @@ func hostListCommand(c *console.Console) *cobra.Command {
 		}, nil
 	})
 	list.Flags().StringVar(&service, "service", "", "only show the hosts of this `service`")
+	waitFlag(list, &wait)
 	return list
+}
+
+func waitFlag(cmd *cobra.Command, wait *bool) {
+	cmd.Flags().BoolVar(wait, "wait", false, "wait for a slow poll of OpenNebula, instead of showing the last one with its age")
+}
+
+// patience returns how long a list waits for a new poll, so that it is printed within 2 s.
+func patience(wait bool) time.Duration {
+	if wait {
+		return 0
+	}
+	return 1500 * time.Millisecond
 }
 
 func queryProtection(ctx context.Context, c *console.Console, request opennebula.ProtectionRequest) ([]opennebula.ProtectionReport, error) {
@@ -72,7 +87,7 @@ func queryProtection(ctx context.Context, c *console.Console, request opennebula
 	ctx, cancel := context.WithTimeout(ctx, opennebula.ProtectionTimeout+margin)
 	defer cancel()
 	var reports []opennebula.ProtectionReport
-	err := c.Daemon.Call(ctx, opennebula.MethodProtection, request, nil, &reports)
+	err := c.Await(ctx, "OpenNebula and its hosts", opennebula.MethodProtection, request, nil, &reports)
 	return reports, err
 }
 

@@ -26,6 +26,9 @@ type ProtectionRequest struct {
 	// Watches marks a caller that repeats its request every few seconds. It gets an older reading if a new one would be
 	// expensive, or would delay a restart of VMs.
 	Watches bool `json:",omitempty"`
+	// Patience is how long the caller waits for a new reading, if the cluster has not changed since the last one. It then gets that
+	// one, with its age. 0: until the new one is there.
+	Patience time.Duration `json:",omitempty"`
 	// Has identifies the readings that the caller has already. Their lists are omitted.
 	Has *Readings `json:",omitempty"` // a pointer keeps the struct comparable
 }

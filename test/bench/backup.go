@@ -53,6 +53,15 @@ func measureBackup(ctx context.Context, c *harness.Cluster) (harness.Sample, err
 
 // fillLargeVolume replaces the volume by one of 10 GiB, and makes its first backup.
 func fillLargeVolume(ctx context.Context, c *harness.Cluster) error {
+	holder, err := useLargeVolume(ctx, c)
+	if err != nil {
+		return err
+	}
+	return errors.Join(writeRandom(ctx, c, holder, benchData, 0), c.BackUp(ctx, c.Node(1), "contains a full backup", "--init"))
+}
+
+// useLargeVolume replaces the volume by one of 10 GiB, and returns its holder.
+func useLargeVolume(ctx context.Context, c *harness.Cluster) (*lab.Node, error) {
 	ask := c.Node(1)
 	_, err := c.Keepone(ctx, ask, "service", "stop", harness.Service, "--yes")
 	if err == nil {
@@ -64,17 +73,14 @@ func fillLargeVolume(ctx context.Context, c *harness.Cluster) error {
 	if err == nil {
 		_, err = c.Keepone(ctx, ask, "service", "start", harness.Service)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = c.AwaitRunning(ctx, harness.TakeoverBound)
 	}
-	if err := c.AwaitRunning(ctx, harness.TakeoverBound); err != nil {
-		return err
+	if err != nil {
+		return nil, err
 	}
 	holder, _, err := c.Holder(ctx, ask)
-	if err != nil {
-		return err
-	}
-	return errors.Join(writeRandom(ctx, c, holder, benchData, 0), c.BackUp(ctx, ask, "contains a full backup", "--init"))
+	return holder, err
 }
 
 // writeRandom writes to a file in the container.

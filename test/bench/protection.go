@@ -76,7 +76,7 @@ func (p protectionCost) measureReading(ctx context.Context, c *harness.Cluster, 
 		return harness.Sample{}, err
 	}
 	began := time.Now()
-	out, err := holder.Exec(ctx, c.Program(), "host", "list", "-o", "json")
+	out, err := holder.Exec(ctx, c.Program(), "host", "list", "--wait", "-o", "json")
 	if err != nil {
 		return harness.Sample{}, err
 	}

@@ -116,12 +116,12 @@ func timeFirstOrder(ctx context.Context, s *cloud.Estate, holder, lost *lab.Node
 // withManyHosts adds standalone hosts to the cluster document. Their BMCs have loopback addresses of the nodes, where nothing responds.
 func withManyHosts(c *harness.Cluster) {
 	harness.ProbesByDefault(c)
-	c.Document += harness.ManyHostSections()
+	c.Document += harness.HostSections(harness.ManyHosts)
 }
 
 // idleWithHosts sends the heartbeats of the standalone hosts while it measures keeponed.
 func idleWithHosts(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
-	stopGuards, err := c.StartHostGuards(ctx)
+	stopGuards, err := c.StartHostGuards(ctx, harness.ManyHosts)
 	if err != nil {
 		return harness.Sample{}, err
 	}
@@ -130,5 +130,5 @@ func idleWithHosts(ctx context.Context, c *harness.Cluster) (harness.Sample, err
 	if err != nil {
 		return harness.Sample{}, err
 	}
-	return result, c.ExpectHostsHeard(ctx)
+	return result, c.ExpectHostsHeard(ctx, harness.ManyHosts)
 }

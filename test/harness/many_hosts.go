@@ -23,18 +23,18 @@ const (
 
 func manyHostName(i int) core.NodeName { return core.NodeName(fmt.Sprint("kvm", i)) }
 
-// ManyHostSections returns the sections of the hosts that lab.crowd adds to OpenNebula.
-func ManyHostSections() string {
+// HostSections returns the sections of the hosts that lab.crowd adds to OpenNebula.
+func HostSections(hosts int) string {
 	const section = "\n[[host]]\nname = %q\nhost_name = \"crowd%d\"\n[host.bmc]\naddress = \"127.0.2.%d:623\"\nuser = \"lab\"\npassword = \"lab\"\n"
 	var text strings.Builder
-	for i := range ManyHosts {
+	for i := range hosts {
 		fmt.Fprintf(&text, section, manyHostName(i), i, i+1)
 	}
 	return text.String()
 }
 
-// StartHostGuards sends the heartbeats of the hosts of withManyHosts until stop is called.
-func (c *Cluster) StartHostGuards(ctx context.Context) (stop func(), err error) {
+// StartHostGuards sends the heartbeats of the hosts of HostSections until stop is called.
+func (c *Cluster) StartHostGuards(ctx context.Context, hosts int) (stop func(), err error) {
 	id, err := pki.Load(c.Node(1).Path(DataDir))
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (c *Cluster) StartHostGuards(ctx context.Context) (stop func(), err error) 
 		cancel()
 		guards.Wait()
 	}
-	for i := range ManyHosts {
+	for i := range hosts {
 		key, err := id.HostKeyOf(manyHostName(i), 0)
 		if err != nil {
 			stop()
@@ -86,7 +86,7 @@ func (c *Cluster) actAsHostGuard(ctx context.Context, conn *net.UDPConn, heartbe
 }
 
 // ExpectHostsHeard returns an error unless the status shows every standalone host as online.
-func (c *Cluster) ExpectHostsHeard(ctx context.Context) error {
+func (c *Cluster) ExpectHostsHeard(ctx context.Context, hosts int) error {
 	var st struct{ Hosts []status.Host }
 	out, _ := c.AnyUp().Exec(ctx, c.Program(), "status", "-o", "json") // with a problem the exit code is 1
 	if err := json.Unmarshal([]byte(out), &st); err != nil {
@@ -98,8 +98,8 @@ func (c *Cluster) ExpectHostsHeard(ctx context.Context) error {
 			online++
 		}
 	}
-	if online != ManyHosts {
-		return fmt.Errorf("%d of %d standalone hosts are online", online, ManyHosts)
+	if online != hosts {
+		return fmt.Errorf("%d of %d standalone hosts are online", online, hosts)
 	}
 	return nil
 }

@@ -34,12 +34,16 @@ type Console struct {
 	RunDir   string // --run-dir; empty: run_dir of the node file
 	Yes      bool   // --yes
 
-	errWidth int // columns of the terminal that shows errors, 0 if it is not a terminal
+	errWidth    int       // columns of the terminal that shows errors, 0 if it is not a terminal
+	errTerminal io.Writer // that terminal, or nil
 }
 
 // New returns a console with these standard streams, which calls keeponed on this node.
 func New(in io.Reader, out, err io.Writer) *Console {
 	c := &Console{In: in, Out: out, Err: terminal.Writer(err), errWidth: terminalWidth(err)}
+	if c.errWidth > 0 {
+		c.errTerminal = err
+	}
 	c.Daemon = localDaemon{c}
 	return c
 }

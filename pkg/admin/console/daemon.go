@@ -49,7 +49,7 @@ func (c *Console) Query(ctx context.Context, method string, request, response an
 	const timeout = 10 * time.Second // keeponed waits up to 1.5 s for its leader
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return c.Daemon.Call(ctx, method, request, nil, response)
+	return c.Await(ctx, "the cluster", method, request, nil, response)
 }
 
 // Snapshot returns the state of the cluster, and what the leader or this node knows beyond it.
@@ -66,7 +66,7 @@ func (c *Console) QueryAllNodes(ctx context.Context, method string, response any
 	const timeout = time.Minute
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return c.Daemon.Call(ctx, method, struct{}{}, func(line json.RawMessage) {
+	return c.Await(ctx, "the checks", method, struct{}{}, func(line json.RawMessage) {
 		var p api.Progress
 		if json.Unmarshal(line, &p) == nil && c.errWidth > 0 {
 			fmt.Fprintf(c.Err, "%7.2f s  %s\n", p.After.Seconds(), p.Text)
@@ -79,7 +79,7 @@ func (c *Console) QueryAllNodes(ctx context.Context, method string, response any
 func (c *Console) CallAndFollow(ctx context.Context, method string, request, response any) error {
 	var id uint64
 	var begun bool
-	err := c.Daemon.Call(ctx, method, request, func(line json.RawMessage) {
+	err := c.Await(ctx, "the next step", method, request, func(line json.RawMessage) {
 		var p api.Progress
 		if json.Unmarshal(line, &p) != nil {
 			return

@@ -42,9 +42,12 @@ type Config struct {
 type Monitor struct {
 	Config
 	turn chan struct{} // holds one token, so that one reading runs at a time
+	wake chan struct{} // of Run
 
 	mu       sync.Mutex
 	readings map[core.ServiceName]reading
+	// requested contains the front-ends that Run is to read for a caller who may not wait. It closes each channel afterwards.
+	requested map[core.ServiceName]chan struct{}
 
 	listedAt map[core.ServiceName]time.Time // of the last search for VMs that have started. Only Run uses it
 }
@@ -83,21 +86,53 @@ const (
 
 // NewMonitor returns a Monitor without readings.
 func NewMonitor(c Config) *Monitor {
-	m := &Monitor{Config: c, turn: make(chan struct{}, 1), readings: map[core.ServiceName]reading{}, listedAt: map[core.ServiceName]time.Time{}}
+	m := &Monitor{
+		Config: c, turn: make(chan struct{}, 1), wake: make(chan struct{}, 1), readings: map[core.ServiceName]reading{},
+		requested: map[core.ServiceName]chan struct{}{}, listedAt: map[core.ServiceName]time.Time{},
+	}
 	m.turn <- struct{}{}
 	return m
 }
 
 // Run takes the regular readings until ctx is canceled.
 func (m *Monitor) Run(ctx context.Context) {
-	for clock.Pause(ctx, tick) == nil {
+	for {
+		if _, err := clock.Wait(ctx, tick, m.wake); err != nil {
+			return
+		}
 		state, _ := m.Cluster.Watch()
 		m.forgetOthers(&state)
 		for _, service := range state.ServiceNames() {
+			m.readIfRequested(ctx, service)
 			if m.isDue(ctx, &state, service) {
 				m.readUnlessRestarting(ctx, service)
 			}
 		}
+	}
+}
+
+// request makes Run take a reading, and returns a channel that is closed afterwards.
+func (m *Monitor) request(service core.ServiceName) <-chan struct{} {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.requested[service] == nil {
+		m.requested[service] = make(chan struct{})
+	}
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+	return m.requested[service]
+}
+
+func (m *Monitor) readIfRequested(ctx context.Context, service core.ServiceName) {
+	m.mu.Lock()
+	done := m.requested[service]
+	delete(m.requested, service)
+	m.mu.Unlock()
+	if done != nil {
+		_, _ = m.Report(ctx, service) // it fails only if ctx is canceled
+		close(done)
 	}
 }
 
@@ -213,6 +248,27 @@ func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (openneb
 		m.notify(ctx, service, current)
 	}
 	return m.reportOf(current), nil
+}
+
+// Recent is Report for a caller with limited patience. If the new reading takes longer, it continues, and Recent returns the
+// last one. It never returns one that a change of the cluster has outdated.
+func (m *Monitor) Recent(ctx context.Context, service core.ServiceName, patience time.Duration) (opennebula.ProtectionReport, error) {
+	if last, isValid := m.lastValid(service); isValid && clock.Since(ctx, last.ended) >= last.rest {
+		if _, err := clock.Wait(ctx, patience, m.request(service)); err != nil {
+			return opennebula.ProtectionReport{}, err
+		}
+	}
+	if last, isValid := m.lastValid(service); isValid {
+		return m.reportOf(last), nil
+	}
+	return m.Report(ctx, service)
+}
+
+// lastValid returns the last reading, and whether it has succeeded in the cluster as that is now.
+func (m *Monitor) lastValid(service core.ServiceName) (reading, bool) {
+	state, _ := m.Cluster.Watch()
+	last := m.last(service)
+	return last, last.report.Summary.Unknown == "" && last.basis == opennebula.ProtectionBasis(&state, service)
 }
 
 // Watch is Report for a caller that repeats its request. It returns the last reading unless that is much older than it took.

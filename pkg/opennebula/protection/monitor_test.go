@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -32,6 +33,7 @@ type fixture struct {
 	failure  error
 	hasPlan  bool
 	readings int
+	takes    time.Duration // a reading
 	listed   []oned.VM
 }
 
@@ -96,7 +98,13 @@ func (f *fixture) isPlanActive(*core.State) bool {
 	return f.hasPlan
 }
 
-func (f *fixture) read(context.Context, core.ServiceName) (opennebula.ProtectionReport, error) {
+func (f *fixture) read(ctx context.Context, _ core.ServiceName) (opennebula.ProtectionReport, error) {
+	f.mu.Lock()
+	takes := f.takes
+	f.mu.Unlock()
+	if err := clock.Pause(ctx, takes); err != nil {
+		return opennebula.ProtectionReport{}, err
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.readings++
@@ -355,5 +363,29 @@ func TestVMThatHasStartedIsReadSoon(t *testing.T) {
 		if readings := f.change(2*time.Minute, func() {}); readings != 0 {
 			t.Errorf("%d readings without a start", readings)
 		}
+	})
+}
+
+func TestImpatientCallerGetsTheLastValidReading(t *testing.T) {
+	inFixture(t, func(f *fixture) {
+		const patience, slow = time.Second, 10 * time.Second
+		recent := func(what string, wantVMs int, wantTook time.Duration) {
+			t.Helper()
+			began := time.Now()
+			report, err := f.monitor.Recent(f.t.Context(), "front", patience)
+			if took := time.Since(began); err != nil || len(report.VMs) != wantVMs || took != wantTook {
+				t.Errorf("%s: got %d VMs after %s, and %v", what, len(report.VMs), took, err)
+			}
+		}
+		addVM := func() { f.vms = append(f.vms, unprotected(len(f.vms))) }
+		recent("the first reading", 1, 0)
+		f.change(minRest, addVM)
+		recent("a quick reading", 2, 0)
+		f.change(minRest, func() { addVM(); f.takes = slow })
+		recent("a slow reading", 2, patience)
+		f.pass(slow)
+		recent("after its end", 3, 0)
+		f.change(0, func() { addVM(); f.state.Maintenance.On = true })
+		recent("after a change of the cluster", 4, slow)
 	})
 }

@@ -77,7 +77,7 @@ func (p *protectionServer) refresh(ctx context.Context, facts *api.Facts) {
 	ctx, cancel := clock.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	for service, holder := range p.RunningFrontEnds() {
-		found, err := p.requestFromHolder(ctx, opennebula.ProtectionRequest{Service: service, OnlyHosts: true})
+		found, err := p.requestFromHolder(ctx, opennebula.ProtectionRequest{Service: service, OnlyHosts: true, Patience: refreshTimeout - time.Second})
 		own, hasReported := facts.Own[holder]
 		if err != nil || !hasReported {
 			continue
@@ -147,13 +147,7 @@ func (p *protectionServer) servePeer(ctx context.Context, _ core.NodeName, body 
 }
 
 func (p *protectionServer) reportHere(ctx context.Context, request opennebula.ProtectionRequest) (opennebula.ProtectionReport, error) {
-	read := p.monitor.Report
-	if request.Watches {
-		read = p.monitor.Watch
-	} else {
-		p.trialRunner(request.Service).RetrySoon()
-	}
-	found, err := read(ctx, request.Service)
+	found, err := p.readFor(ctx, request)
 	if request.OnlyHosts {
 		found.VMs = nil
 	}
@@ -163,6 +157,17 @@ func (p *protectionServer) reportHere(ctx context.Context, request opennebula.Pr
 		found.Unchanged = true
 	}
 	return found, err
+}
+
+func (p *protectionServer) readFor(ctx context.Context, request opennebula.ProtectionRequest) (opennebula.ProtectionReport, error) {
+	if request.Watches {
+		return p.monitor.Watch(ctx, request.Service)
+	}
+	p.trialRunner(request.Service).RetrySoon()
+	if request.Patience > 0 {
+		return p.monitor.Recent(ctx, request.Service, request.Patience)
+	}
+	return p.monitor.Report(ctx, request.Service)
 }
 
 func (p *protectionServer) listVMs(ctx context.Context, service core.ServiceName) ([]oned.VM, error) {

@@ -37,7 +37,7 @@ func WithLargeSite(ctx context.Context, c *harness.Cluster, visit func(LargeSite
 	if err != nil {
 		return err
 	}
-	stopGuards, err := c.StartHostGuards(ctx)
+	stopGuards, err := c.StartHostGuards(ctx, harness.ManyHosts)
 	if err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func WithLargeSite(ctx context.Context, c *harness.Cluster, visit func(LargeSite
 	s.Visit = Visit{c, b, "https://" + s.at}
 	err = harness.InTurn(
 		func() error {
-			return harness.Await(ctx, harness.FormLimit, "the hosts", func() error { return c.ExpectHostsHeard(ctx) })
+			return harness.Await(ctx, harness.FormLimit, "the hosts", func() error { return c.ExpectHostsHeard(ctx, harness.ManyHosts) })
 		},
 		func() error { return s.LogIn(s.token) },
 		s.Awaits(2*cloud.RestartLimit, Has("#vm-count", "5000 VMs")+" && "+ListIsCurrent),
@@ -82,7 +82,7 @@ func prepareLargeSite(ctx context.Context, c *harness.Cluster) (s LargeSite, err
 		return s, err
 	}
 	const file = "/etc/keepone/hosts.toml" // the setup would try to log in to these hosts, so they come after it
-	if err := harness.Write(holder, file, c.Document+harness.ManyHostSections()); err != nil {
+	if err := harness.Write(holder, file, c.Document+harness.HostSections(harness.ManyHosts)); err != nil {
 		return s, err
 	}
 	if _, err := hosts.Oned(ctx, "lab.crowd", harness.ManyHosts, harness.ManyVMs); err != nil {

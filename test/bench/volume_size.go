@@ -1,0 +1,123 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// These time the commands that copy a whole volume, at the usual size and at ten times that.
+func init() {
+	for _, size := range []volumeSize{200, 2000} {
+		name := fmt.Sprint("volume-", size)
+		benches = append(benches, benchCase{
+			name: name + "-leave", unit: "s", nodes: 3, runs: 1, mark: mark{Median: 15, Max: 15}, run: size.measure,
+			note:  "the downtime of `keepone leave`. The phases have the time and the processor time of each command",
+			views: []view{{name: name + "-backup-cpu", unit: "x rbd export", phase: "backup-to-export", mark: mark{Median: 1.5, Max: 1.5}}},
+		})
+	}
+}
+
+// volumeSize is the data in a volume, in MiB. A fifth of it is in files of 10 KiB, and the rest in files of 20 MiB.
+type volumeSize int
+
+func (size volumeSize) measure(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+	holder, err := size.fill(ctx, c)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	n := c.AnyUp(holder)
+	m := jobMeter{node: n, phases: map[string]float64{}}
+	err = harness.InTurn(
+		func() error { return m.timeExport(ctx, c) },
+		func() error {
+			return m.timeJob(ctx, "backup", func() error { return c.BackUp(ctx, n, "contains a full backup", "--init") })
+		},
+	)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	m.phases["backup-to-export"] = m.phases["backup-cpu"] / m.phases["export-cpu"]
+	_, client, err := c.BusyHolder(ctx)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	defer client.Stop()
+	began := time.Now()
+	err = m.timeJob(ctx, "leave", func() error {
+		_, err := c.Keepone(ctx, n, "leave", harness.Service, "--yes", "--keep-hooks")
+		return err
+	})
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	if _, err := client.AwaitAck(ctx, time.Now(), harness.TakeoverBound); err != nil {
+		return harness.Sample{}, err
+	}
+	client.Stop()
+	verdict, err := client.Verify(ctx)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	return harness.Sample{Value: client.GapAround(began).Length().Seconds(), Phases: m.phases}, harness.NothingLost(verdict)
+}
+
+// fill replaces the volume by a large one with data, and returns its holder.
+func (size volumeSize) fill(ctx context.Context, c *harness.Cluster) (*lab.Node, error) {
+	holder, err := useLargeVolume(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	const script = `cd "$0/rootfs/root" && mkdir small large && head -c "$1"M /dev/urandom | split -b 10K -a 4 - small/ &&
+		head -c "$2"M /dev/urandom | split -b 20M - large/ && sync -f .`
+	small := int(size) / 5
+	if _, err := holder.Exec(ctx, "sh", "-c", script, harness.VolumeDir, strconv.Itoa(small), strconv.Itoa(int(size)-small)); err != nil {
+		return nil, err
+	}
+	return holder, harness.Pass(ctx, 65*time.Second) // `leave` copies the files of the last minute twice
+}
+
+// jobMeter records how long commands take on a node, and the processor time of their work.
+type jobMeter struct {
+	node   *lab.Node
+	phases map[string]float64
+}
+
+func (m jobMeter) timeExport(ctx context.Context, c *harness.Cluster) error {
+	const script = `rbd --id keepone export --no-progress "$0" "$1" && cat /proc/$$/stat`
+	began := time.Now()
+	stat, err := m.node.Exec(ctx, "sh", "-c", script, harness.Image, lab.SharedFolder+"/export")
+	if err != nil {
+		return err
+	}
+	m.phases["export"] = time.Since(began).Seconds()
+	_, cpu, err := parseCPUTime(stat)
+	m.phases["export-cpu"] = cpu.Seconds()
+	return errors.Join(err, os.Remove(c.Shared("export")))
+}
+
+// timeJob counts the processor time of keeponed's child processes.
+func (m jobMeter) timeJob(ctx context.Context, name string, run func() error) error {
+	pid := strconv.Itoa(m.node.PID(ctx, lab.Daemon))
+	_, before, err := cpuTime(ctx, m.node, pid)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := run(); err != nil {
+		return err
+	}
+	m.phases[name] = time.Since(began).Seconds()
+	if err := harness.Pass(ctx, 2*time.Second); err != nil { // the job exits after its last line
+		return err
+	}
+	_, after, err := cpuTime(ctx, m.node, pid)
+	m.phases[name+"-cpu"] = (after - before).Seconds()
+	return err
+}
