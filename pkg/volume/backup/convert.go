@@ -117,22 +117,32 @@ func (d Directory) addCopy(ctx context.Context, b Backup, copied List) error {
 		return err
 	}
 	defer func() { _ = plain.Close() }()
-	written, found := sha256.New(), sha256.New()
+	written := sha256.New()
 	fill := func(w io.Writer) error {
 		_, err := io.Copy(w, io.TeeReader(plain, written))
 		return err
 	}
-	check := func(r io.Reader) error {
-		_, err := io.Copy(found, r)
-		if err == nil && !bytes.Equal(written.Sum(nil), found.Sum(nil)) {
-			return fmt.Errorf("%w: it differs from %s", ErrDamaged, source)
-		}
+	if err := d.writeData(&b, fill, func(Progress) {}); err != nil {
 		return err
 	}
-	if err := d.writeData(&b, fill, check); err != nil {
-		return err
+	if err := d.checkContent(ctx, b, written.Sum(nil)); err != nil { // I8: the plain file is removed later
+		return errors.Join(err, removeFile(filepath.Join(d.folder(b.Service), b.File)))
 	}
 	return d.Update(ctx, b)
+}
+
+// checkContent returns ErrDamaged unless the decrypted file of a backup has this SHA-256.
+func (d Directory) checkContent(ctx context.Context, b Backup, want []byte) error {
+	file, err := d.Read(ctx, b)
+	if err != nil {
+		return err
+	}
+	found := sha256.New()
+	_, err = io.Copy(found, file)
+	if err == nil && !bytes.Equal(want, found.Sum(nil)) {
+		err = fmt.Errorf("%w: the encrypted copy differs from the plain file", ErrDamaged)
+	}
+	return errors.Join(err, file.Close())
 }
 
 // removeConverted removes the plain files of the backups that a conversion has copied. The lock is held.

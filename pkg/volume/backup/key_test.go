@@ -134,7 +134,7 @@ func TestPlainBackupsMustBePrivate(t *testing.T) {
 	if err := file.Chmod(0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.fill(file, func(io.Writer) error { return nil }); !errors.Is(err, ErrExposed) {
+	if err := d.fill(file, io.Discard, func(io.Writer) error { return nil }); !errors.Is(err, ErrExposed) {
 		t.Errorf("a file that others can read: %v", err)
 	}
 }

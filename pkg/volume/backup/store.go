@@ -8,7 +8,10 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"os"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -53,20 +56,26 @@ type Progress struct {
 func Copy(ctx context.Context, b *Backup, export Export, to io.Writer, each func(Progress)) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	r, w := io.Pipe()
+	r, w, err := largePipe()
+	if err != nil {
+		return err
+	}
 	exported := make(chan error, 1)
 	go func() {
-		err := export(ctx, w)
-		_ = w.CloseWithError(err) // the reader sees the cause, or the end
-		exported <- err
+		exported <- export(ctx, w) // before the reader sees the end
+		_ = w.Close()
 	}()
 	count := &counter{to: to, sum: sha256.New()}
 	diff, err := ReadDiff(io.TeeReader(r, count), nil, func(position uint64) { each(Progress{Bytes: count.n, Position: position}) })
-	if err != nil {
-		_ = r.CloseWithError(err) // an export that still writes must end
+	var exportErr error
+	select {
+	case exportErr = <-exported:
+		_ = r.Close()
+	default: // the reader has failed, and an export that still writes must stop
+		_ = r.Close()
 		stop()
+		<-exported
 	}
-	exportErr := <-exported
 	switch {
 	case count.err != nil:
 		return count.err
@@ -81,6 +90,14 @@ func Copy(ctx context.Context, b *Backup, export Export, to io.Writer, each func
 	b.Size = count.n
 	b.SHA256 = hex.EncodeToString(count.sum.Sum(nil))
 	return nil
+}
+
+// largePipe returns a pipe of the kernel, which a program gets as its output without a copy in this process.
+func largePipe() (r, w *os.File, err error) {
+	if r, w, err = os.Pipe(); err == nil {
+		_, _ = unix.FcntlInt(w.Fd(), unix.F_SETPIPE_SZ, atOnce) // a smaller one only needs more context switches
+	}
+	return r, w, err
 }
 
 // counter counts and checksums the bytes that are written, and records a write error.

@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -31,10 +33,7 @@ func (d Directory) Write(ctx context.Context, b Backup, export Export, each func
 	b = b.Named()
 	b.File = plainLayout.stem(b) + d.layout.diffEnd
 	fill := func(w io.Writer) error { return Copy(ctx, &b, export, w, each) }
-	check := func(r io.Reader) error {
-		return Check(b, r, nil, func(p Progress) { p.Checks = true; each(p) })
-	}
-	if err := d.writeData(&b, fill, check); err != nil {
+	if err := d.writeData(&b, fill, each); err != nil {
 		return b, err
 	}
 	if err := d.Update(ctx, b); err != nil {
@@ -43,8 +42,8 @@ func (d Directory) Write(ctx context.Context, b Backup, export Export, each func
 	return b, nil
 }
 
-// writeData stores what fill writes as the file of b, provided that check accepts what is read back from the disk.
-func (d Directory) writeData(b *Backup, fill func(io.Writer) error, check func(io.Reader) error) error {
+// writeData stores what fill writes as the file of b, provided that the disk returns the same bytes.
+func (d Directory) writeData(b *Backup, fill func(io.Writer) error, each func(Progress)) error {
 	if d.IsEncrypted() && d.key == nil {
 		return ErrNoKey
 	}
@@ -58,7 +57,8 @@ func (d Directory) writeData(b *Backup, fill func(io.Writer) error, check func(i
 		_ = file.Close()
 		_ = removeFile(partial) // after a success it has its name already
 	}()
-	if err := d.fill(file, fill); err != nil {
+	written := crc32.New(castagnoli)
+	if err := d.fill(file, written, fill); err != nil {
 		return err
 	}
 	if err := file.Sync(); err != nil {
@@ -72,11 +72,7 @@ func (d Directory) writeData(b *Backup, fill func(io.Writer) error, check func(i
 		b.StoredSize = uint64(info.Size())
 	}
 	_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) // so that it is not read from memory
-	content, err := d.content(io.NewSectionReader(file, 0, info.Size()))
-	if err == nil {
-		err = check(content)
-	}
-	if err != nil {
+	if err := readBack(io.NewSectionReader(file, 0, info.Size()), written.Sum32(), each); err != nil {
 		return fmt.Errorf("read back %s: %w", partial, err)
 	}
 	if err := os.Rename(partial, filepath.Join(folder, b.File)); err != nil {
@@ -85,10 +81,37 @@ func (d Directory) writeData(b *Backup, fill func(io.Writer) error, check func(i
 	return atomicfile.SyncDir(folder)
 }
 
-// fill encrypts what write writes, or makes sure that nobody else can read the file.
-func (d Directory) fill(file *os.File, write func(io.Writer) error) error {
+// castagnoli detects a disk or a share that returns other bytes than it got. It costs a twentieth of a decryption with SHA-256,
+// which each later verification does.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// readBack returns ErrDamaged unless a file has this checksum.
+func readBack(file io.Reader, want uint32, each func(Progress)) error {
+	sum, block := crc32.New(castagnoli), make([]byte, atOnce)
+	for total := uint64(0); ; {
+		n, err := file.Read(block)
+		sum.Write(block[:n])
+		total += uint64(n)
+		each(Progress{Checks: true, Bytes: total})
+		switch {
+		case errors.Is(err, io.EOF) && sum.Sum32() != want:
+			return fmt.Errorf("%w: it differs from what was written", ErrDamaged)
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		}
+	}
+}
+
+// fill encrypts what write writes, or makes sure that nobody else can read the file. sum gets the same bytes as the file.
+func (d Directory) fill(file *os.File, sum io.Writer, write func(io.Writer) error) error {
 	if d.IsEncrypted() {
-		return d.key.encrypt(file, write)
+		buffered := bufio.NewWriterSize(io.MultiWriter(file, sum), atOnce) // its small chunks would each change two pages partly
+		if err := d.key.encrypt(buffered, write); err != nil {
+			return err
+		}
+		return buffered.Flush()
 	}
 	var stat unix.Stat_t
 	if err := unix.Fstat(int(file.Fd()), &stat); err != nil {
@@ -97,7 +120,7 @@ func (d Directory) fill(file *os.File, write func(io.Writer) error) error {
 	if err := checkPrivate(stat.Mode, int(stat.Uid)); err != nil {
 		return err
 	}
-	return write(file)
+	return write(io.MultiWriter(file, sum))
 }
 
 // checkPrivate returns ErrExposed if a share has ignored the mode of a new file, or has given it to another user.
