@@ -10,6 +10,8 @@ var (
 	onedDropIn string
 	//go:embed mariadb.conf
 	mariaDBDropIn string
+	//go:embed mariadb-socket.conf
+	socketDropIn string
 )
 
 // BootFile is a file in the container, owned by root and with mode 644.
@@ -18,10 +20,11 @@ type BootFile struct {
 	Text []byte
 }
 
-// BootFiles returns the drop-ins of oned and of MariaDB, in this order.
+// BootFiles returns the drop-ins of oned, of MariaDB and of its socket, in this order.
 func BootFiles() []BootFile {
 	return []BootFile{
 		{Path: "/etc/systemd/system/opennebula.service.d/keepone-boot.conf", Text: []byte(onedDropIn)},
 		{Path: "/etc/systemd/system/mariadb.service.d/keepone-boot.conf", Text: []byte(mariaDBDropIn)},
+		{Path: "/etc/systemd/system/mariadb.socket.d/keepone-boot.conf", Text: []byte(socketDropIn)},
 	}
 }
