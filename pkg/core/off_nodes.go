@@ -43,6 +43,17 @@ func (s *State) DownNodes() []OffNode {
 	return down
 }
 
+// HoldsOrHasLostImage reports whether a node's current boot holds a service on an RBD image, or has lost one that no other node has
+// taken over yet.
+func (s *State) HoldsOrHasLostImage(name NodeName) bool {
+	return slices.ContainsFunc(s.Spec.Services, func(spec ServiceSpec) bool {
+		svc := s.Services[spec.Name]
+		holds := svc.Grant != nil && svc.Grant.Node == name
+		hasLost := slices.ContainsFunc(svc.LostClients, func(c Client) bool { return c.Node == name && c.BootID == s.Nodes[name].BootID })
+		return spec.Volume.LUN == "" && (holds || hasLost)
+	})
+}
+
 // AddressesOf returns the addresses of a node's links, and of the storage clients that State records for the node.
 // The two differ if Ceph has a network of its own.
 func (s *State) AddressesOf(name NodeName) []netip.Addr {

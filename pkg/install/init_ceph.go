@@ -262,6 +262,11 @@ func (f *firstNode) prepareCeph(ctx context.Context) error {
 		}
 		f.c.Notice("Ceph's pool %s is ready for images.", pool)
 	}
+	if f.ceph.newPool {
+		if err := admin.ShortenReadLease(ctx, pool); err != nil {
+			f.c.Notice("If Ceph runs on the nodes, a failover after a hang takes 12 s longer: %v. `keepone ceph setup --tune` prints the command.", err)
+		}
+	}
 	if !f.ceph.needUser {
 		return nil
 	}

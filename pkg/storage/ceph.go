@@ -50,11 +50,14 @@ type OSDs struct {
 	Clients []string `json:",omitempty"`
 	// MarkSilentDown marks them down, but not dead, unless one of them responds. The result has only those that were marked.
 	MarkSilentDown bool `json:",omitempty"`
+	// Silent are endpoints that have just failed to respond. MarkSilentDown does not check them again.
+	Silent []netip.AddrPort `json:",omitempty"`
 }
 
 // Up is the result of OSDs.
 type Up struct {
-	OSDs []string // those that were up
+	OSDs      []string         // those that were up
+	Endpoints []netip.AddrPort `json:",omitempty"` // at which they listen
 }
 
 // Survey queries where Ceph's daemons and the volumes' data are, and the key's permissions.

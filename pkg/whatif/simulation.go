@@ -262,7 +262,11 @@ func (w *simulation) updateCeph() {
 	c := w.loss.Ceph
 	helped := c.Helped > 0 && w.provenOff != 0 && w.now.Sub(w.provenOff) >= c.Helped
 	elapsed := w.now.Sub(w.started)
-	helpedWithoutProof := c.Unproven > 0 && elapsed >= max(w.state.Spec.Timing.Down+c.Unproven, c.ReadLease)
+	afterDown := c.Unproven
+	if w.state.HoldsOrHasLostImage(w.loss.Node) {
+		afterDown = c.Helped
+	}
+	helpedWithoutProof := c.Unproven > 0 && elapsed >= max(w.state.Spec.Timing.Down+afterDown, c.ReadLease)
 	hasRecovered := helped || helpedWithoutProof || elapsed >= c.Alone
 	if !w.ceph.over && c.Never == "" && hasRecovered {
 		w.ceph.over, w.ceph.overAt = true, w.now

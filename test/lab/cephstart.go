@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/keepone-ha/keepone/pkg/storage/cephcli"
 )
 
 // start forms the cluster: first the mons, then one session of the slow `ceph` tool and at the same
@@ -58,6 +60,12 @@ func (c *ceph) makePool(ctx context.Context) error {
 	}
 	if _, err := c.admin(ctx, "", "rbd", "pool", "init", Pool); err != nil {
 		return fmt.Errorf("make pool ready: %w", err)
+	}
+	if c.spread { // as `keepone init` creates it
+		script := cephcli.ShortenLeaseFunction() + `CEPH_CONF="$0" shorten_lease "$1"`
+		if out, err := runWith(ctx, cephBound, nil, "sh", "-c", script, filepath.Join(c.dir, "ceph.conf"), Pool); err != nil || out != "" {
+			return fmt.Errorf("shorten the pool's read lease: %w", errors.Join(err, errors.New(out)))
+		}
 	}
 	c.lab.Logf("Ceph is ready: %s", c.lab.CephSettings())
 	return nil

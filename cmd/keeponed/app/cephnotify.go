@@ -96,8 +96,8 @@ func (c cephMachine) ReplaceQuorum(ctx context.Context, off []netip.Addr) error 
 	return errors.Join(errs...)
 }
 
-func (cephMachine) MonitorResponds(ctx context.Context, at []netip.Addr) bool {
-	return ceph.AnyResponds(ctx, ceph.MonitorEndpoints(at))
+func (cephMachine) AnyResponds(ctx context.Context, at []netip.AddrPort) bool {
+	return ceph.AnyResponds(ctx, at)
 }
 
 func (c cephMachine) CallElection(ctx context.Context, at []netip.Addr) error {

@@ -63,6 +63,7 @@ func Print(ctx context.Context, c *console.Console, o Options) error {
 	if found.Problem == "" {
 		script.Uses = append(script.Uses, found.Survey.Uses...)
 		script.Settings = found.Survey.Recommended(spec.Nodes)
+		script.LongLeases = found.Survey.LongLeases()
 		script.Pools = slices.DeleteFunc(script.Pools, func(name string) bool {
 			return slices.ContainsFunc(found.Survey.Layout.Pools, func(p ceph.Pool) bool { return p.Name == name })
 		})

@@ -24,6 +24,8 @@ type Script struct {
 	Tune bool
 	// Settings are the recommended ones; none if Ceph runs on other machines.
 	Settings []ceph.Setting
+	// LongLeases are the existing pools of the volumes that have Ceph's read lease.
+	LongLeases []string
 }
 
 // Text returns the shell script.
@@ -34,7 +36,7 @@ func (s Script) Text() string {
 	b.WriteString("set -e\n\n")
 	if len(s.Pools) > 0 {
 		comment(&b, "", "Creates each missing pool with the CRUSH rule and the copies of the pool for images that has the most copies, "+
-			"or else with Ceph's defaults. Existing pools are not changed.")
+			"or else with Ceph's defaults. It gets a read lease of 3 s. Existing pools are not changed.")
 		b.WriteString(cephcli.CreatePoolsScript(s.Pools) + "\n")
 	}
 	s.user(&b)
@@ -59,6 +61,17 @@ func (s Script) settings(b *strings.Builder) {
 		comment(b, "  Benefit: ", setting.Benefit)
 		comment(b, "  Risk: ", setting.Risk)
 		b.WriteString(setting.Command() + "\n")
+	}
+	if len(s.LongLeases) == 0 {
+		return
+	}
+	b.WriteString("\n")
+	comment(b, "", "A read lease of 3 s for the pools of keepone's volumes.")
+	comment(b, "  Benefit: ", "If the holder hangs or is unplugged, the front-end is back about 12 s sooner.")
+	comment(b, "  Risk: ", "Reads in such a pool wait for an OSD that pauses for more than 2 s. Delete the line of a pool that also contains other data.")
+	b.WriteString(cephcli.ShortenLeaseFunction())
+	for _, pool := range s.LongLeases {
+		b.WriteString("shorten_lease " + shell.Quote(pool) + "\n")
 	}
 }
 

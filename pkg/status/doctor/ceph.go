@@ -161,30 +161,39 @@ type lostOSDs struct{ Connection }
 
 // Up implements cephnotify.OSDs.
 func (l lostOSDs) Up(ctx context.Context, at []netip.Addr) ([]string, error) {
-	return l.request(ctx, storage.OSDs{At: at})
+	up, err := l.request(ctx, storage.OSDs{At: at})
+	return up.OSDs, err
+}
+
+// Endpoints implements cephnotify.OSDs.
+func (l lostOSDs) Endpoints(ctx context.Context, at []netip.Addr) ([]netip.AddrPort, error) {
+	up, err := l.request(ctx, storage.OSDs{At: at})
+	return up.Endpoints, err
 }
 
 // MarkDead implements cephnotify.OSDs.
 func (l lostOSDs) MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error) {
-	return l.request(ctx, storage.OSDs{At: at, MarkDown: true, Clients: clients})
+	up, err := l.request(ctx, storage.OSDs{At: at, MarkDown: true, Clients: clients})
+	return up.OSDs, err
 }
 
 // MarkSilentDown implements cephnotify.OSDs.
-func (l lostOSDs) MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error) {
-	return l.request(ctx, storage.OSDs{At: at, MarkSilentDown: true})
+func (l lostOSDs) MarkSilentDown(ctx context.Context, at []netip.Addr, silent []netip.AddrPort) ([]string, error) {
+	up, err := l.request(ctx, storage.OSDs{At: at, MarkSilentDown: true, Silent: silent})
+	return up.OSDs, err
 }
 
-func (l lostOSDs) request(ctx context.Context, osds storage.OSDs) ([]string, error) {
+func (l lostOSDs) request(ctx context.Context, osds storage.OSDs) (storage.Up, error) {
 	ctx, cancel := clock.WithTimeout(ctx, osdsTimeout)
 	defer cancel()
 	answer, err := l.Do(ctx, helper.Request{Limit: osdsTimeout, OSDs: &osds})
 	if err != nil {
-		return nil, err
+		return storage.Up{}, err
 	}
 	if answer.Up == nil {
-		return nil, errEmpty
+		return storage.Up{}, errEmpty
 	}
-	return answer.Up.OSDs, nil
+	return *answer.Up, nil
 }
 
 // WatchedBy returns the services that a node holds and whose image is watched from one of its addresses. Ceph

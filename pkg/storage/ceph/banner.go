@@ -11,14 +11,14 @@ import (
 const (
 	// banner begins what a monitor or an OSD sends on each new connection, in both versions of Ceph's protocol.
 	banner = "ceph v"
-	// bannerTimeout is many times what a busy daemon needs for that. Its network threads do not wait for its disk.
-	bannerTimeout = 500 * time.Millisecond
+	// BannerTimeout is many times what a busy daemon needs for that. Its network threads do not wait for its disk.
+	BannerTimeout = 500 * time.Millisecond
 )
 
 // AnyResponds reports whether a daemon of Ceph responds at one of the addresses. The kernel also accepts connections for a
 // daemon that hangs, so only its banner counts.
 func AnyResponds(ctx context.Context, addresses []netip.AddrPort) bool {
-	ctx, cancel := context.WithTimeout(ctx, bannerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, BannerTimeout)
 	defer cancel()
 	results := make(chan bool, len(addresses))
 	for _, address := range addresses {

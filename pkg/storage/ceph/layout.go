@@ -6,6 +6,7 @@ package ceph
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -46,6 +47,8 @@ type Pool struct {
 	OnHost  map[string]int // most copies of the same data that a host has, by its name in the CRUSH map
 	// LeftNow contains the fewest copies that some data would have without a host, while OSDs are down or data is being moved.
 	LeftNow map[string]int `json:",omitempty"`
+	// ReadLease is 0 if it follows from Ceph's settings.
+	ReadLease time.Duration `json:",omitempty"`
 }
 
 // daemons are the monitors and OSDs that run on one node.

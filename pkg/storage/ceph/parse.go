@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Question is a command to Ceph's monitors that only reads.
@@ -55,7 +56,10 @@ func Parse(answers map[string][]byte) (Layout, error) {
 		}
 		copies, onHost := tree.place(rules[i], p.Size)
 		left := tree.leftNow(rules[i], p.Size, osds.actingSets(p.ID))
-		l.Pools = append(l.Pools, Pool{Name: p.Name, Size: p.Size, MinSize: p.MinSize, Copies: copies, OnHost: onHost, LeftNow: left})
+		l.Pools = append(l.Pools, Pool{
+			Name: p.Name, Size: p.Size, MinSize: p.MinSize, Copies: copies, OnHost: onHost, LeftNow: left,
+			ReadLease: time.Duration(p.Options.ReadLease * float64(time.Second)),
+		})
 	}
 	for _, s := range database {
 		appliesToDaemons := s.Section == "global" || s.Section == "mon" || s.Section == "osd"
@@ -117,6 +121,9 @@ type osdMap struct {
 		Size    int
 		MinSize int `json:"min_size"`
 		Rule    int `json:"crush_rule"`
+		Options struct {
+			ReadLease float64 `json:"read_lease_interval"` // seconds
+		}
 	}
 	OSDs []struct {
 		ID     int `json:"osd"`

@@ -1,6 +1,7 @@
 package ceph
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -35,8 +36,9 @@ type Recovery struct {
 	// Helped is the time after keepone has proven that the node is off. 0: keepone can't help.
 	Helped time.Duration
 	// Unproven is the time after keepone has declared the node down without a proof. 0: keepone can't help.
+	// For a node that holds a volume, Helped applies instead.
 	Unproven time.Duration
-	// ReadLease is the time after the loss for which Ceph waits in that case, because the node's OSDs may still serve reads.
+	// ReadLease is the time after the loss for which the volumes wait in that case, because the node's OSDs may still serve reads.
 	ReadLease time.Duration
 	// Never is why Ceph does not respond until the node returns, or until it has restored missing copies; empty: it does.
 	Never string
@@ -66,7 +68,7 @@ func (s Survey) Recovery(node core.NodeSpec) Recovery {
 		}
 		r.Helped += mapChanges * mapChange
 		r.Unproven += mapChanges * l.seconds(proposeInterval)
-		r.ReadLease = l.seconds(heartbeatGrace) * readLeasePercent / 100
+		r.ReadLease = s.readLease()
 		if !s.Access.MarksDown {
 			r.Helped = 0
 			r.Unproven = 0
@@ -81,6 +83,28 @@ func (s Survey) Recovery(node core.NodeSpec) Recovery {
 	}
 	r.Never = s.blockedWithout(lost)
 	return r
+}
+
+// readLease returns the longest read lease of the pools that keepone's volumes use.
+func (s Survey) readLease() time.Duration {
+	usual := s.Layout.seconds(heartbeatGrace) * readLeasePercent / 100
+	var longest time.Duration
+	for _, p := range s.pools() {
+		longest = max(longest, cmp.Or(p.ReadLease, usual))
+	}
+	return cmp.Or(longest, usual)
+}
+
+// LongLeases returns the pools that keepone's volumes write to, and that have no read lease of their own.
+func (s Survey) LongLeases() []string {
+	var names []string
+	for _, p := range s.pools() {
+		isWritten := slices.ContainsFunc(s.Uses, func(u Use) bool { return u.Pool == p.Name && !u.ReadOnly })
+		if isWritten && p.ReadLease == 0 {
+			names = append(names, p.Name)
+		}
+	}
+	return names
 }
 
 // hasMonitorsBesideOSDs reports whether each monitor runs on a machine with OSDs. keepone can change the settings only of

@@ -121,7 +121,7 @@ func (c Client) addPool(ctx context.Context, name string, pools []Pool) error {
 	return err
 }
 
-// createPoolFunction is CreatePool as a shell function. TestRealPools compares the two.
+// createPoolFunction is CreatePool and ShortenReadLease as a shell function. TestRealPools compares the two.
 const createPoolFunction = `create_pool() {
   pools=$(ceph osd pool ls)
   if printf '%s\n' "$pools" | grep -qxF -- "$1"; then return; fi
@@ -142,6 +142,7 @@ const createPoolFunction = `create_pool() {
     ceph osd pool set "$1" min_size "$4"
   fi
   rbd pool init "$1"
+  shorten_lease "$1"
 }
 `
 
@@ -149,7 +150,7 @@ const createPoolFunction = `create_pool() {
 // with the administrator's key.
 func CreatePoolsScript(names []string) string {
 	var b strings.Builder
-	b.WriteString(createPoolFunction)
+	b.WriteString(ShortenLeaseFunction() + createPoolFunction)
 	for _, name := range names {
 		b.WriteString("create_pool " + shell.Quote(name) + "\n")
 	}

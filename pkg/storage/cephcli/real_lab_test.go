@@ -110,7 +110,7 @@ func TestRealPools(t *testing.T) {
 	if out, err := program.Run(ctx, "env", "CEPH_CONF="+filepath.Join(cluster.Dir, "ceph.conf"), "sh", "-ec", script); err != nil {
 		t.Fatalf("run the script: %v: %s", err, out)
 	}
-	if err := errors.Join(admin.CreatePool(ctx, "keepone"), admin.CreatePool(ctx, cephtest.Pool)); err != nil {
+	if err := errors.Join(admin.CreatePool(ctx, "keepone"), admin.ShortenReadLease(ctx, "keepone"), admin.CreatePool(ctx, cephtest.Pool)); err != nil {
 		t.Fatal(err)
 	}
 	for pool, want := range map[string]string{
@@ -121,6 +121,13 @@ func TestRealPools(t *testing.T) {
 		get := "osd pool get " + pool
 		if got := run(get+" size") + ", " + run(get+" min_size") + ", " + run(get+" crush_rule"); got != want {
 			t.Errorf("pool %s has %s, expected %s", pool, got, want)
+		}
+	}
+
+	for line := range strings.Lines(run("osd pool ls detail")) {
+		isNew := strings.Contains(line, "'keepone'") || strings.Contains(line, "'by-script'")
+		if strings.Contains(line, "read_lease_interval 3") != isNew {
+			t.Errorf("only the new pools must have a short read lease: %s", line)
 		}
 	}
 

@@ -52,8 +52,8 @@ type Machine interface {
 	// ShortenCommits makes the monitors on this node commit each change of their maps at once, until restore is called.
 	// It returns restore also with an error.
 	ShortenCommits(ctx context.Context) (restore func() error, err error)
-	// MonitorResponds reports whether a monitor of Ceph responds at one of the addresses.
-	MonitorResponds(ctx context.Context, at []netip.Addr) bool
+	// AnyResponds reports whether a daemon of Ceph responds at one of the endpoints.
+	AnyResponds(ctx context.Context, at []netip.AddrPort) bool
 	// CallElection is ReplaceQuorum with the monitors' own timeout, which outlasts the lease of a monitor that still runs.
 	CallElection(ctx context.Context, at []netip.Addr) error
 	// HasOSDs reports whether an OSD runs on this node.
@@ -66,12 +66,14 @@ type Machine interface {
 type OSDs interface {
 	// Up returns the OSDs at the addresses that are up for Ceph.
 	Up(ctx context.Context, at []netip.Addr) ([]string, error)
+	// Endpoints returns where those OSDs listen.
+	Endpoints(ctx context.Context, at []netip.Addr) ([]netip.AddrPort, error)
 	// MarkDead is like Up, and marks those OSDs down and dead. If it marks one, it also adds the clients to the blocklist,
 	// in the same change of Ceph's map.
 	MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error)
 	// MarkSilentDown marks the OSDs at the addresses down, but not dead, unless one of them responds. It returns those that
-	// it has marked.
-	MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error)
+	// it has marked. It does not check the endpoints that are known to be silent.
+	MarkSilentDown(ctx context.Context, at []netip.Addr, silent []netip.AddrPort) ([]string, error)
 	Close()
 }
 
@@ -113,8 +115,10 @@ func (n Notifier) Run(ctx context.Context) {
 		group.Go(ctx, func(ctx context.Context) { n.Placement.survey(ctx, n) })
 	}
 	group.Go(ctx, n.refreshOSDs)
+	holders := witnesses{}
 	for ctx.Err() == nil {
 		state, changed := n.Watch()
+		holders.update(ctx, n, &group, &state)
 		for _, off := range state.OffNodes() {
 			if notifiedOff[off.Name] == off.BootID {
 				continue
@@ -130,7 +134,8 @@ func (n Notifier) Run(ctx context.Context) {
 			isNew := !wasNotified || since != down.Since
 			isRecent := isNew && n.Now().Sub(down.Since) < window
 			if isRecent && !state.Maintenance.On {
-				group.Go(ctx, func(ctx context.Context) { n.notifySilent(ctx, n.withAllAddresses(&state, down)) })
+				loss := silentLoss{Notifier: n, node: n.withAllAddresses(&state, down), holder: holders[down.Name], log: n.Log.With("node", string(down.Name))}
+				group.Go(ctx, loss.notify)
 			}
 		}
 		_, _ = clock.Wait(ctx, clock.Ever, changed)
@@ -176,7 +181,7 @@ func (n Notifier) hurryMonitors(ctx context.Context, off core.OffNode, log *slog
 		}
 	}()
 	if err := n.Machine.ReplaceQuorum(ctx, off.Addresses); err != nil {
-		log.Info("can't speed up the election of Ceph's monitors without a node that is off: they use their own timeouts", "err", err)
+		log.Info("can't speed up the election of Ceph's monitors without a lost node: they use their own timeouts", "err", err)
 	}
 	_ = clock.Pause(ctx, shortCommitsFor)
 }
@@ -186,8 +191,7 @@ func (n Notifier) hurryMonitors(ctx context.Context, off core.OffNode, log *slog
 func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Logger) bool {
 	osds := n.Connect()
 	defer osds.Close()
-	began := clock.Now(ctx)
-	pause := firstPause
+	polls := newPolls(ctx)
 	allowed := true
 	for ctx.Err() == nil && n.stillOff(off) {
 		up, err := osds.Up(ctx, off.Addresses)
@@ -211,14 +215,27 @@ func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Log
 		case err != nil:
 			log.Debug("query Ceph for the OSDs of a node that is off: trying again", "err", err)
 		}
-		if err == nil && clock.Since(ctx, began) < quickPollsFor {
-			_ = clock.Pause(ctx, quickPause)
-			continue
-		}
-		_ = clock.Pause(ctx, pause)
-		pause = min(2*pause, lastPause)
+		polls.pause(ctx, err == nil)
 	}
 	return false
+}
+
+// polls paces the queries for the OSDs of a lost node.
+type polls struct {
+	began time.Time
+	next  time.Duration
+}
+
+func newPolls(ctx context.Context) *polls { return &polls{began: clock.Now(ctx), next: firstPause} }
+
+// pause waits until the next query is due. isImminent means that Ceph responds, and is being hurried.
+func (p *polls) pause(ctx context.Context, isImminent bool) {
+	if isImminent && clock.Since(ctx, p.began) < quickPollsFor {
+		_ = clock.Pause(ctx, quickPause)
+		return
+	}
+	_ = clock.Pause(ctx, p.next)
+	p.next = min(2*p.next, lastPause)
 }
 
 // markDead marks the node's OSDs down and dead, and blocklists the clients that the next holders would blocklist a moment later.

@@ -76,14 +76,26 @@ func (c *cluster) ReplaceQuorum(context.Context, []netip.Addr) error {
 func (*cluster) ShortenCommits(context.Context) (func() error, error) {
 	return func() error { return nil }, nil
 }
-func (*cluster) MonitorResponds(context.Context, []netip.Addr) bool             { return true }
-func (*cluster) CallElection(context.Context, []netip.Addr) error               { return nil }
-func (*cluster) MarkSilentDown(context.Context, []netip.Addr) ([]string, error) { return nil, nil }
-func (*cluster) HasOSDs() bool                                                  { return false }
-func (*cluster) FetchMaps(context.Context) error                                { return nil }
+func (*cluster) AnyResponds(context.Context, []netip.AddrPort) bool { return true }
+func (*cluster) CallElection(context.Context, []netip.Addr) error   { return nil }
+func (*cluster) MarkSilentDown(context.Context, []netip.Addr, []netip.AddrPort) ([]string, error) {
+	return nil, nil
+}
+func (*cluster) HasOSDs() bool                   { return false }
+func (*cluster) FetchMaps(context.Context) error { return nil }
 
 func (c *cluster) Up(_ context.Context, at []netip.Addr) ([]string, error) {
 	return c.osdsAt(at, false)
+}
+
+var osdOfB = netip.MustParseAddrPort("192.0.2.2:6800")
+
+func (c *cluster) Endpoints(ctx context.Context, at []netip.Addr) ([]netip.AddrPort, error) {
+	up, err := c.Up(ctx, at)
+	if len(up) == 0 {
+		return nil, err
+	}
+	return []netip.AddrPort{osdOfB}, nil
 }
 
 func (c *cluster) MarkDead(_ context.Context, at []netip.Addr, _ []string) ([]string, error) {

@@ -24,29 +24,42 @@ const (
 	lastSurveyPause  = 10 * time.Minute
 )
 
-// Placement knows whether Ceph has OSDs on the nodes. The zero value does not know it.
-type Placement struct{ isApart atomic.Bool }
+// Placement knows which OSDs Ceph has on the nodes. The zero value does not know it.
+type Placement struct {
+	osds atomic.Pointer[[]netip.AddrPort] // their endpoints at the last survey
+}
 
-// survey queries Ceph until it has found an OSD on a node, or ctx is done.
+// survey queries Ceph until ctx is done.
 func (p *Placement) survey(ctx context.Context, n Notifier) {
 	for pause := firstSurveyPause; ctx.Err() == nil; pause = min(2*pause, lastSurveyPause) {
-		up, err := n.osdsOnNodes(ctx)
-		if err == nil {
-			p.isApart.Store(len(up) == 0)
-		}
-		if len(up) > 0 {
-			return
+		found, err := n.osdsOnNodes(ctx)
+		if err == nil && (len(found) > 0 || p.osds.Load() == nil) { // OSDs that are down have not moved away
+			p.osds.Store(&found)
 		}
 		_ = clock.Pause(ctx, pause)
 	}
 }
 
-// IsApart reports whether the last survey has found no OSD on any node. p may be nil.
-func (p *Placement) IsApart() bool { return p != nil && p.isApart.Load() }
+// IsApart reports whether the surveys have found no OSD on any node. p may be nil.
+func (p *Placement) IsApart() bool {
+	if p == nil {
+		return false
+	}
+	osds := p.osds.Load()
+	return osds != nil && len(*osds) == 0
+}
+
+// osdsAt returns the endpoints of the OSDs at the addresses. An OSD that has restarted since the survey may have others. p may be nil.
+func (p *Placement) osdsAt(addresses []netip.Addr) []netip.AddrPort {
+	if p == nil || p.osds.Load() == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(*p.osds.Load()), func(at netip.AddrPort) bool { return !slices.Contains(addresses, at.Addr()) })
+}
 
 var errNoVolume = errors.New("no service has a volume in Ceph")
 
-func (n Notifier) osdsOnNodes(ctx context.Context) ([]string, error) {
+func (n Notifier) osdsOnNodes(ctx context.Context) ([]netip.AddrPort, error) {
 	state, _ := n.Watch()
 	if !state.Spec.UsesCeph() {
 		return nil, errNoVolume
@@ -57,7 +70,7 @@ func (n Notifier) osdsOnNodes(ctx context.Context) ([]string, error) {
 	}
 	osds := n.Connect()
 	defer osds.Close()
-	return osds.Up(ctx, addresses)
+	return osds.Endpoints(ctx, addresses)
 }
 
 // addressesOf returns all addresses at which a node's OSDs may listen.

@@ -4,11 +4,14 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 // silentCluster records the steps that need no proof.
@@ -17,16 +20,28 @@ type silentCluster struct {
 	monitorResponds, osdResponds bool
 }
 
-func (c silentCluster) MonitorResponds(context.Context, []netip.Addr) bool { return c.monitorResponds }
+func (c silentCluster) AnyResponds(ctx context.Context, at []netip.AddrPort) bool {
+	responds := slices.ContainsFunc(at, func(one netip.AddrPort) bool {
+		if one == osdOfB {
+			return c.osdResponds
+		}
+		return c.monitorResponds
+	})
+	if !responds {
+		_ = clock.Pause(ctx, ceph.BannerTimeout)
+	}
+	return responds
+}
 
 func (c silentCluster) CallElection(context.Context, []netip.Addr) error {
 	c.note("call election")
 	return nil
 }
 
-func (c silentCluster) MarkSilentDown(context.Context, []netip.Addr) ([]string, error) {
+func (c silentCluster) MarkSilentDown(ctx context.Context, _ []netip.Addr, silent []netip.AddrPort) ([]string, error) {
+	responds := !slices.Contains(silent, osdOfB) && c.AnyResponds(ctx, []netip.AddrPort{osdOfB})
 	c.note("plain down")
-	if c.osdResponds {
+	if responds {
 		return nil, nil
 	}
 	return []string{"1"}, nil
@@ -92,4 +107,43 @@ func TestOSDsOfAFlappingNodeAreMarkedOnlyTwice(t *testing.T) {
 			t.Errorf("the OSDs were marked down %d times", len(marks))
 		}
 	})
+}
+
+func TestSilentHolderIsReportedWithoutWaits(t *testing.T) {
+	quick := []string{"elect", "leave OSDs", "leave monitors", "plain down"}
+	for name, c := range map[string]struct {
+		holder core.NodeName
+		given  silentCluster
+		want   []string // sorted, at the moment when it is down
+	}{
+		"the holder":           {"b", silentCluster{}, quick},
+		"another node":         {"a", silentCluster{}, nil},
+		"its monitor responds": {"b", silentCluster{monitorResponds: true}, nil},
+		"its OSD responds":     {"b", silentCluster{osdResponds: true}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				is := c.given
+				is.cluster = newCluster()
+				is.state.Spec.Services = []core.ServiceSpec{{Name: "one"}}
+				is.state.Services = map[core.ServiceName]core.Service{"one": {Grant: &core.Grant{Node: c.holder}}}
+				n := is.notifier()
+				n.Machine, n.Connect, n.Placement = is, func() OSDs { return is }, &Placement{}
+				ctx, cancel := context.WithCancel(t.Context())
+				var running sync.WaitGroup
+				defer running.Wait()
+				defer cancel()
+				running.Go(func() { n.Run(ctx) })
+				for _, state := range []core.NodeState{core.NodeSuspect, core.NodeDown} {
+					time.Sleep(2 * time.Second)
+					is.set(core.Node{Name: "b", BootID: "b1", State: state, Since: n.Now()}, "")
+				}
+				synctest.Wait()
+				defer is.lock()()
+				if got := slices.Sorted(slices.Values(is.did)); !slices.Equal(got, c.want) {
+					t.Errorf("did %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
 }

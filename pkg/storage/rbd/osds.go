@@ -34,7 +34,7 @@ func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 		return nil, err
 	case r.MarkDown:
 		err = c.markDead(osds, r.Clients)
-	case r.MarkSilentDown && ceph.AnyResponds(context.Background(), osds.listening):
+	case r.MarkSilentDown && ceph.AnyResponds(context.Background(), osds.except(r.Silent)):
 		return &storage.Up{}, nil
 	case r.MarkSilentDown:
 		err = c.markDown(osds.Up, false)
@@ -42,7 +42,7 @@ func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &storage.Up{OSDs: osds.Up}, nil
+	return &storage.Up{OSDs: osds.Up, Endpoints: osds.listening}, nil
 }
 
 // markDead marks a machine's OSDs down and dead. The blocklist entries are sent at the same time, so that they share the commit.
@@ -71,6 +71,11 @@ func (c *Conn) markDown(osds []string, dead bool) error {
 type machineOSDs struct {
 	ceph.MachineOSDs
 	listening []netip.AddrPort // the addresses of those that are up
+}
+
+// except returns the other addresses at which the OSDs listen.
+func (m machineOSDs) except(known []netip.AddrPort) []netip.AddrPort {
+	return slices.DeleteFunc(slices.Clone(m.listening), func(at netip.AddrPort) bool { return slices.Contains(known, at) })
 }
 
 // osdsAt returns the OSDs whose last public address is one of a machine's.

@@ -4,8 +4,20 @@
 set -e
 
 # Creates each missing pool with the CRUSH rule and the copies of the pool for
-# images that has the most copies, or else with Ceph's defaults. Existing pools
-# are not changed.
+# images that has the most copies, or else with Ceph's defaults. It gets a read
+# lease of 3 s. Existing pools are not changed.
+shorten_lease() {
+  /usr/bin/python3 -c 'import json, rados, sys
+pool, conf, keyring, user = (sys.argv[1:] + ["", "", None])[:4]
+ceph = rados.Rados(conffile=conf, rados_id=user)
+ceph.conf_parse_env()
+if keyring: ceph.conf_set("keyring", keyring)
+ceph.connect()
+request = {"prefix": "osd pool set", "pool": pool, "var": "read_lease_interval", "val": "3"}
+code, _, text = ceph.mon_command(json.dumps(request), b"")
+sys.exit(text if code else 0)' "$1" ||
+    echo "pool $1 keeps its read lease, which delays a failover after a hang" >&2
+}
 create_pool() {
   pools=$(ceph osd pool ls)
   if printf '%s\n' "$pools" | grep -qxF -- "$1"; then return; fi
@@ -26,6 +38,7 @@ create_pool() {
     ceph osd pool set "$1" min_size "$4"
   fi
   rbd pool init "$1"
+  shorten_lease "$1"
 }
 create_pool 'rbd'
 
