@@ -11,10 +11,10 @@ import (
 
 // This file compares the disks that OpenNebula lists for a VM with those that the hosts have open.
 
-// unlistedDisks returns the disks that a VM has open on its host, and that OpenNebula does not list.
-func (f Comparison) unlistedDisks(vm oned.VM) []string {
+// unlistedDisks returns the disks that a VM has open on a host, and that OpenNebula does not list.
+func (f Comparison) unlistedDisks(vm oned.VM, host int) []string {
 	for _, place := range f.Places {
-		if place.HostID != vm.HostID {
+		if place.HostID != host {
 			continue
 		}
 		if domain, _ := place.domain(vm.ID); domain.Disks != nil {

@@ -13,14 +13,15 @@ import (
 // rollback or restore finishes only when the database knows every writer of every disk. From then on OpenNebula's own checks
 // prevent a second writer, whatever a user starts or attaches (I3).
 
-// inPlace returns the VMs that run on a place, and that OpenNebula has there. It returns none unless a comparison is pending.
+// inPlace returns the VMs that run on a place, and that OpenNebula has there or migrates from there. It returns none unless a
+// comparison is pending.
 func (f Comparison) inPlace(place Place) []oned.VM {
 	if !f.TurnedBack.Pending() || place.Accepted {
 		return nil
 	}
 	var all []oned.VM
 	for _, vm := range f.VMs {
-		if vm.HostID != place.HostID || !isOn(vm) {
+		if !f.mayRunOn(vm, place) {
 			continue
 		}
 		if domain, runs := place.domain(vm.ID); runs && !isAnotherVM(domain, vm) {
@@ -60,7 +61,7 @@ func (f Comparison) unknownWriters() []Finding {
 			one := Finding{HostID: place.HostID, Finding: opennebula.Finding{
 				Host: place.Name, Node: place.Machine, VM: vm.ID, Name: vm.Name, State: oned.StateName(vm.State, vm.LCM),
 			}}
-			switch unlisted := f.unlistedDisks(vm); {
+			switch unlisted := f.unlistedDisks(vm, place.HostID); {
 			case len(unlisted) > 0:
 				one.Needs = opennebula.NeedsOperator
 				one.Command = shutdownCommand(vm.ID)

@@ -13,6 +13,13 @@ func TestComparisonNeedsEveryWriterInTheDatabase(t *testing.T) {
 	asListed, withAnotherDisk := runsWith("one/one-4"), runsWith("one/one-4", "one/one-40")
 	off := poweredOff(oned.ActionPoweroff, time.Hour)
 	accepted := func(f *Comparison) { f.Places[0].Accepted = true }
+	migratesAway := func(f *Comparison) {
+		f.edit(func(d *oned.Details) {
+			const migrate = 4
+			d.LCM = migrate
+			d.Placements = append(d.Placements, oned.Placement{HostID: f.Places[1].HostID})
+		})
+	}
 	for name, c := range map[string]struct {
 		change          func(*Comparison)
 		agrees, reports bool
@@ -20,6 +27,8 @@ func TestComparisonNeedsEveryWriterInTheDatabase(t *testing.T) {
 		"runs as listed":               {change: asListed, agrees: true},
 		"has lost a disk":              {change: runsWith("context"), agrees: true},
 		"has got a disk":               {change: withAnotherDisk},
+		"migrates as listed":           {change: together(asListed, migratesAway), agrees: true},
+		"migrates, and has got a disk": {change: together(withAnotherDisk, migratesAway)},
 		"has got a disk, accepted":     {change: together(withAnotherDisk, accepted), agrees: true},
 		"has got a disk, compared":     {change: together(withAnotherDisk, func(f *Comparison) { f.TurnedBack.Compared = true }), agrees: true},
 		"is listed as off":             {change: together(asListed, off), reports: true},

@@ -143,7 +143,7 @@ func (f Comparison) doubtOfHost(vm oned.VM) doubt {
 	if domain.Disks == nil && len(d.Needs.Persistent) > 0 {
 		return notAsked
 	}
-	if len(f.unlistedDisks(vm)) > 0 {
+	if len(f.unlistedDisks(vm, vm.HostID)) > 0 {
 		return diskUnlisted
 	}
 	return noDoubt
@@ -212,7 +212,7 @@ func (f Comparison) adviceFor(vm oned.VM, d doubt) string {
 			"Then power the VM off, and remove the disk with `onevm disk-detach`"
 	case d == diskUnlisted:
 		return fmt.Sprintf("OpenNebula may give %s to another VM, and would start this one without it, so keepone would not restart it. "+
-			"Power the VM off, and add the disk again with `onevm disk-attach`", strings.Join(f.unlistedDisks(vm), ", "))
+			"Power the VM off, and add the disk again with `onevm disk-attach`", strings.Join(f.unlistedDisks(vm, vm.HostID), ", "))
 	case taken != "":
 		return fmt.Sprintf("Never start it as it is, because %s. If it was deleted, terminate it again"+ifEpilogFails+". "+
 			"Otherwise remove the disk with `onevm disk-detach` once OpenNebula shows POWEROFF", taken)

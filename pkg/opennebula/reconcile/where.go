@@ -226,7 +226,7 @@ func (f Comparison) misplaced() []Finding {
 				one.Reason = fmt.Sprintf("it runs there, and OpenNebula has given its ID to another VM, %s, which would use the same disks. Shut one of them down", vm.Name)
 			case stranger:
 				one.Reason = "it runs there, and OpenNebula does not know it. A new VM can get its ID and its disks. Save what you need from it, then shut it down on that host"
-			case vm.HostID == place.HostID && isOn(vm), f.migratesFrom(vm, place):
+			case f.mayRunOn(vm, place):
 				continue
 			default:
 				one.Name, one.Host = vm.Name, cmp.Or(vm.Host, place.Name)
@@ -248,6 +248,11 @@ func (f Comparison) misplaced() []Finding {
 // isAnotherVM reports whether a domain has the ID of a VM, and was created at another time.
 func isAnotherVM(domain libvirt.VM, vm oned.VM) bool {
 	return !domain.Created.IsZero() && !vm.Created.IsZero() && !domain.Created.Equal(vm.Created)
+}
+
+// mayRunOn reports whether OpenNebula expects a process of the VM on a place.
+func (f Comparison) mayRunOn(vm oned.VM, place Place) bool {
+	return (vm.HostID == place.HostID && isOn(vm)) || f.migratesFrom(vm, place)
 }
 
 // migratesFrom reports whether OpenNebula is migrating a VM from a place, so that the VM may run on two hosts. After a
