@@ -16,14 +16,14 @@ type conf struct {
 	maintenance bool
 	standby     map[core.NodeName]bool
 	unmanaged   map[core.ServiceName]bool
-	stopped     map[string]bool // target-role of a resource
-	provisional map[string]bool // of those, the ones that have crm.ProvisionalRole
+	stopped     map[string]bool   // target-role of a resource
+	provisional map[string]string // of those, the role that crm.StopProvisionally has set
 	moves       map[core.ServiceName]core.NodeName
 }
 
 func newConf() *conf {
 	return &conf{
-		standby: map[core.NodeName]bool{}, unmanaged: map[core.ServiceName]bool{}, stopped: map[string]bool{}, provisional: map[string]bool{},
+		standby: map[core.NodeName]bool{}, unmanaged: map[core.ServiceName]bool{}, stopped: map[string]bool{}, provisional: map[string]string{},
 		moves: map[core.ServiceName]core.NodeName{},
 	}
 }
@@ -34,7 +34,9 @@ func (c *conf) disable(id string) {
 	delete(c.provisional, id)
 }
 
-func (c *conf) isStoppedProvisionally(id string) bool { return c.stopped[id] && c.provisional[id] }
+func (c *conf) isStoppedProvisionally(id string) bool {
+	return c.stopped[id] && c.provisional[id] != ""
+}
 
 func (c conf) change(f func(*conf)) *conf {
 	c.standby, c.unmanaged, c.stopped, c.moves = maps.Clone(c.standby), maps.Clone(c.unmanaged), maps.Clone(c.stopped), maps.Clone(c.moves)

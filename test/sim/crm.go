@@ -60,7 +60,7 @@ func (t tools) addResource(s *crm.Status, id string) {
 		r.TargetRole = "Stopped"
 	}
 	if t.n.cib.isStoppedProvisionally(id) {
-		r.TargetRole = crm.ProvisionalRole
+		r.TargetRole = t.n.cib.provisional[id]
 	}
 	for _, m := range t.n.view {
 		if m.pcmk == nil {
@@ -132,11 +132,11 @@ func (t tools) Enable(ctx context.Context, resource string, on bool) error {
 	})
 }
 
-func (t tools) StopProvisionally(ctx context.Context, resource string) error {
+func (t tools) StopProvisionally(ctx context.Context, resource, role string) error {
 	_, id := t.n.w.ordered(resource)
 	return t.change(ctx, func(c *conf) {
 		c.stopped[id] = true
-		c.provisional[id] = true
+		c.provisional[id] = role
 	})
 }
 

@@ -23,6 +23,7 @@ func TestProvisionalStopYieldsToAnAdministrator(t *testing.T) {
 		want      string
 	}{
 		"withdrawn":                {"true", WithdrawStop, ""},
+		"temporary":                {"true", WithdrawStop, ""},
 		"confirmed":                {"true", ConfirmStop, "Stopped"},
 		"disabled by pcs":          {"pcs -f FILE resource disable one-clone", WithdrawStop, "Stopped"},
 		"its primitive disabled":   {"pcs -f FILE resource disable one", WithdrawStop, "Stopped"},
@@ -43,7 +44,11 @@ func TestProvisionalStopYieldsToAnAdministrator(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Setenv("CIB_file", file)
-			if err := StopProvisionally(t.Context(), "one-clone"); err != nil {
+			role := ProvisionalRole
+			if name == "temporary" {
+				role = TemporaryRole
+			}
+			if err := StopProvisionally(t.Context(), "one-clone", role); err != nil {
 				t.Fatal(err)
 			}
 			if out, err := exec.CommandContext(t.Context(), argv[0], argv[1:]...).CombinedOutput(); err != nil {

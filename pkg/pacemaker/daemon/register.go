@@ -163,8 +163,8 @@ func (crmTools) Enable(ctx context.Context, resource string, on bool) error {
 	return crm.Stop(ctx, resource)
 }
 
-func (crmTools) StopProvisionally(ctx context.Context, resource string) error {
-	return crm.StopProvisionally(ctx, resource)
+func (crmTools) StopProvisionally(ctx context.Context, resource, role string) error {
+	return crm.StopProvisionally(ctx, resource, role)
 }
 
 func (crmTools) WithdrawStop(ctx context.Context, resource string) error {

@@ -43,7 +43,7 @@ type Orders interface {
 	Enable(ctx context.Context, resource string, on bool) error
 	// StopProvisionally stops a resource. WithdrawStop undoes that, and ConfirmStop makes it a stop like that of Enable. Both
 	// change nothing if somebody has enabled or disabled the resource since.
-	StopProvisionally(ctx context.Context, resource string) error
+	StopProvisionally(ctx context.Context, resource, role string) error
 	WithdrawStop(ctx context.Context, resource string) error
 	ConfirmStop(ctx context.Context, resource string) error
 	Standby(ctx context.Context, node core.NodeName, on bool) error

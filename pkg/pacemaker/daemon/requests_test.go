@@ -163,13 +163,13 @@ func (m *managed) Enable(_ context.Context, resource string, on bool) error {
 	return m.ask(func() { m.move(map[bool]core.NodeName{true: "a"}[on]) }, "enable %s %t", resource, on)
 }
 
-func (m *managed) StopProvisionally(_ context.Context, resource string) error {
-	m.setTargetRole(resource, crm.ProvisionalRole)
+func (m *managed) StopProvisionally(_ context.Context, resource, role string) error {
+	m.setTargetRole(resource, role)
 	return m.ask(func() { m.move("") }, "stop %s", resource)
 }
 
 func (m *managed) WithdrawStop(_ context.Context, resource string) error {
-	if m.targetRole(resource) != crm.ProvisionalRole {
+	if !(crm.Resource{TargetRole: m.targetRole(resource)}).IsStoppedProvisionally() {
 		return nil
 	}
 	m.setTargetRole(resource, "")
@@ -177,7 +177,7 @@ func (m *managed) WithdrawStop(_ context.Context, resource string) error {
 }
 
 func (m *managed) ConfirmStop(_ context.Context, resource string) error {
-	if m.targetRole(resource) != crm.ProvisionalRole {
+	if !(crm.Resource{TargetRole: m.targetRole(resource)}).IsStoppedProvisionally() {
 		return nil
 	}
 	m.setTargetRole(resource, "Stopped")

@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
 )
 
 const (
@@ -20,14 +21,16 @@ const (
 	lastRetry  = 5 * time.Minute
 )
 
-// Cleaner reads and removes the failures of Pacemaker's resources.
+// Cleaner removes what keeps Pacemaker from starting a resource.
 type Cleaner interface {
 	ReadStatus(context.Context) (crm.Status, error)
 	Cleanup(ctx context.Context, resource string) error
+	WithdrawStop(ctx context.Context, resource string) error
 }
 
 // Retries has Pacemaker try a service again that it has given up. One failed start excludes a node until failure-timeout,
-// even if the cause has lasted for a second and no other node is left.
+// even if the cause has lasted for a second and no other node is left. Retries also finishes a restart or a rollback whose
+// node was lost after the stop.
 type Retries struct {
 	Replica Replica
 	Tools   Cleaner
@@ -36,8 +39,9 @@ type Retries struct {
 
 // outage is a time in which a service does not run.
 type outage struct {
-	idleSince time.Time // Pacemaker has done nothing about its failures since then
-	pause     time.Duration
+	idleSince    time.Time // Pacemaker has done nothing about its failures since then
+	pause        time.Duration
+	stoppedSince time.Time // by a temporary stop; zero without one
 }
 
 // Lead runs while this node is the leader.
@@ -69,6 +73,9 @@ func isDown(service core.Service) bool {
 
 func (r Retries) retryIfDue(ctx context.Context, service core.ServiceName, o *outage) {
 	status, err := r.Tools.ReadStatus(ctx)
+	if err == nil {
+		r.withdrawAbandonedStop(ctx, status, service, o)
+	}
 	failed := givenUp(status, service)
 	if err != nil || len(failed) == 0 {
 		o.idleSince = clock.Now(ctx)
@@ -85,6 +92,48 @@ func (r Retries) retryIfDue(ctx context.Context, service core.ServiceName, o *ou
 	}
 	o.idleSince = clock.Now(ctx)
 	o.pause = min(2*o.pause, lastRetry)
+}
+
+// withdrawAbandonedStop enables a resource that has long been stopped for a restart or a rollback. The node that serves such a
+// request does that as soon as the resource has stopped.
+func (r Retries) withdrawAbandonedStop(ctx context.Context, status crm.Status, service core.ServiceName, o *outage) {
+	stopped := temporarilyStopped(status, service)
+	switch {
+	case len(stopped) == 0:
+		o.stoppedSince = time.Time{}
+		return
+	case o.stoppedSince.IsZero():
+		o.stoppedSince = clock.Now(ctx)
+		return
+	case clock.Since(ctx, o.stoppedSince) < firstRetry:
+		return
+	}
+	r.Log.Info("enabling a service whose restart or rollback was interrupted", "service", string(service), "resources", stopped)
+	for _, resource := range stopped {
+		if err := r.Tools.WithdrawStop(ctx, resource); err != nil && ctx.Err() == nil {
+			r.Log.Warn("a resource can't be enabled", "resource", resource, "err", err)
+		}
+	}
+	o.stoppedSince = time.Time{}
+}
+
+// temporarilyStopped returns the resources of a service that have crm.TemporaryRole. It returns none until they have stopped.
+func temporarilyStopped(s crm.Status, service core.ServiceName) []string {
+	var all []string
+	for _, r := range s.Resources {
+		if !slices.Contains(resourcesOf(service), r.ID) || r.TargetRole != crm.TemporaryRole {
+			continue
+		}
+		if len(r.Nodes) > 0 || r.Pending != "" {
+			return nil
+		}
+		if r.ID == setup.Volume(service) { // it inherits the target-role of its clone
+			r.ID = setup.VolumeClone(service)
+		}
+		all = append(all, r.ID)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // givenUp returns the resources of a service that have failures. It returns none while Pacemaker is still at work, or

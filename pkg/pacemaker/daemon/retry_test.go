@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/crm"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
 )
 
 // failingForever is a Pacemaker whose status never changes.
@@ -17,6 +18,7 @@ type failingForever struct {
 	status   crm.Status
 	began    time.Time
 	cleanups []int // seconds
+	enabled  []string
 }
 
 func (f *failingForever) ReadStatus(context.Context) (crm.Status, error) { return f.status, nil }
@@ -24,6 +26,37 @@ func (f *failingForever) ReadStatus(context.Context) (crm.Status, error) { retur
 func (f *failingForever) Cleanup(context.Context, string) error {
 	f.cleanups = append(f.cleanups, int(time.Since(f.began).Seconds()))
 	return nil
+}
+
+func (f *failingForever) WithdrawStop(_ context.Context, resource string) error {
+	f.enabled = append(f.enabled, resource)
+	return nil
+}
+
+func TestInterruptedRestartIsFinished(t *testing.T) {
+	for name, c := range map[string]struct {
+		resource crm.Resource
+		want     []string
+	}{
+		"a container":      {crm.Resource{ID: "container-one", TargetRole: crm.TemporaryRole}, []string{"container-one"}},
+		"a volume":         {crm.Resource{ID: setup.Volume("one"), TargetRole: crm.TemporaryRole}, []string{setup.VolumeClone("one")}},
+		"still stopping":   {resource: crm.Resource{ID: "container-one", TargetRole: crm.TemporaryRole, Nodes: []string{"b"}}},
+		"`service stop`":   {resource: crm.Resource{ID: "container-one", TargetRole: crm.ProvisionalRole}},
+		"an administrator": {resource: crm.Resource{ID: "container-one", TargetRole: "Stopped"}},
+		"another service":  {resource: crm.Resource{ID: "container-two", TargetRole: crm.TemporaryRole}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := newCommitted(t)
+			cluster.state.Spec.Manager = core.ManagerPacemaker
+			tools := &failingForever{status: crm.Status{Quorate: true, Resources: []crm.Resource{c.resource}}}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*firstRetry)
+			defer cancel()
+			Retries{Replica: cluster, Tools: tools, Log: slog.New(slog.DiscardHandler)}.Lead(ctx)
+			if !slices.Equal(tools.enabled, c.want) {
+				t.Errorf("%s: enabled %q", name, tools.enabled)
+			}
+		})
+	}
 }
 
 func TestServiceThatPacemakerHasGivenUpIsTriedAgain(t *testing.T) {

@@ -40,10 +40,13 @@ func (r request) planStop(ctx context.Context, resource string) (stopOrder, erro
 }
 
 func (r request) disable(ctx context.Context, order stopOrder) error {
-	if order.isProvisional {
-		return r.crm.StopProvisionally(ctx, order.resource)
+	switch {
+	case !order.isProvisional:
+		return r.crm.Enable(ctx, order.resource, false)
+	case r.Kind == core.RequestStop:
+		return r.crm.StopProvisionally(ctx, order.resource, crm.ProvisionalRole)
 	}
-	return r.crm.Enable(ctx, order.resource, false)
+	return r.crm.StopProvisionally(ctx, order.resource, crm.TemporaryRole)
 }
 
 // withdraw enables the resource again, even if this daemon is exiting. staysDisabled reports that somebody else has disabled
@@ -62,7 +65,7 @@ func (r request) withdraw(ctx context.Context, order stopOrder) (staysDisabled b
 		return false, nil
 	}
 	return slices.ContainsFunc(status.Resources, func(found crm.Resource) bool {
-		return slices.Contains(resourcesOf(r.Service), found.ID) && found.IsDisabled() && found.TargetRole != crm.ProvisionalRole
+		return slices.Contains(resourcesOf(r.Service), found.ID) && found.IsDisabled() && !found.IsStoppedProvisionally()
 	}), nil
 }
 
