@@ -74,6 +74,8 @@ const (
 	// with `keepone vm list` can cause.
 	restFactor = 10
 	minRest    = 2 * time.Second
+	// newsDivisor shortens the rest while the result of a trial waits, because the VMs are `unknown` until the next reading.
+	newsDivisor = 5
 	// A caller that watches gets a new reading after watchFactor rests, so it costs at most 1% of the time.
 	watchFactor = 10
 	// The search for VMs that have started is repeated after searchFactor rests, and at least minSearchPause. A new VM does not
@@ -180,10 +182,19 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
 	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service) || m.HasNews(service)
-	if age < last.rest || opennebula.IsRestarting(state, service, m.Cluster.Now()) {
+	if m.isResting(ctx, service, last) || opennebula.IsRestarting(state, service, m.Cluster.Now()) {
 		return false
 	}
 	return isOutdated || m.searchStartedVMs(ctx, service, last)
+}
+
+// isResting reports whether a reading is too recent for another one, as long as the cluster has not changed.
+func (m *Monitor) isResting(ctx context.Context, service core.ServiceName, last reading) bool {
+	rest := last.rest
+	if m.HasNews(service) {
+		rest = min(max(rest/newsDivisor, minRest), rest)
+	}
+	return clock.Since(ctx, last.ended) < rest
 }
 
 // searchStartedVMs reports whether a VM runs that did not at the last reading. It queries OpenNebula only if a search is due.
@@ -236,7 +247,7 @@ func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (openneb
 	defer func() { m.turn <- struct{}{} }()
 	state, _ := m.Cluster.Watch()
 	current := m.last(service)
-	isFresh := clock.Since(ctx, current.ended) < current.rest && current.basis == opennebula.ProtectionBasis(&state, service)
+	isFresh := m.isResting(ctx, service, current) && current.basis == opennebula.ProtectionBasis(&state, service)
 	if !isFresh {
 		current = m.read(ctx, &state, service, current)
 		if err := ctx.Err(); err != nil { // a canceled request says nothing about OpenNebula
@@ -253,7 +264,7 @@ func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (openneb
 // Recent is Report for a caller with limited patience. If the new reading takes longer, it continues, and Recent returns the
 // last one. It never returns one that a change of the cluster has outdated.
 func (m *Monitor) Recent(ctx context.Context, service core.ServiceName, patience time.Duration) (opennebula.ProtectionReport, error) {
-	if last, isValid := m.lastValid(service); isValid && clock.Since(ctx, last.ended) >= last.rest {
+	if last, isValid := m.lastValid(service); isValid && !m.isResting(ctx, service, last) {
 		if _, err := clock.Wait(ctx, patience, m.request(service)); err != nil {
 			return opennebula.ProtectionReport{}, err
 		}

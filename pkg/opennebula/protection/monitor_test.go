@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +26,7 @@ type fixture struct {
 	epoch   time.Time
 	monitor *Monitor
 	stop    func()
+	hasNews atomic.Bool
 
 	mu       sync.Mutex
 	state    core.State
@@ -62,7 +64,7 @@ func inFixture(t *testing.T, test func(*fixture)) {
 // start replaces the Monitor by one without memory, as a failover does.
 func (f *fixture) start() {
 	f.stop()
-	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, ListVMs: f.listVMs, HasNews: func(core.ServiceName) bool { return false }, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
+	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, ListVMs: f.listVMs, HasNews: func(core.ServiceName) bool { return f.hasNews.Load() }, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { f.monitor.Run(ctx) })
@@ -299,7 +301,7 @@ func TestRegularReadingIsCancelledWhenVMsStart(t *testing.T) {
 			<-ctx.Done()
 			return opennebula.ProtectionReport{}, ctx.Err()
 		}
-		m := NewMonitor(Config{Node: "a", Cluster: cluster, Read: slowRead, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
+		m := NewMonitor(Config{HasNews: func(core.ServiceName) bool { return false }, Node: "a", Cluster: cluster, Read: slowRead, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
 		var reading sync.WaitGroup
 		reading.Go(func() { m.readUnlessRestarting(f.t.Context(), "front") })
 		synctest.Wait()
@@ -387,5 +389,19 @@ func TestImpatientCallerGetsTheLastValidReading(t *testing.T) {
 		recent("after its end", 3, 0)
 		f.change(0, func() { addVM(); f.state.Maintenance.On = true })
 		recent("after a change of the cluster", 4, slow)
+	})
+}
+
+func TestResultOfATrialShortensTheRest(t *testing.T) {
+	inFixture(t, func(f *fixture) {
+		const slow = 4 * time.Second
+		f.change(0, func() { f.takes = slow })
+		if _, err := f.monitor.Report(f.t.Context(), "front"); err != nil {
+			t.Fatal(err)
+		}
+		f.hasNews.Store(true)
+		if readings := f.pass(restFactor * slow / 2); readings != 1 {
+			t.Errorf("%d readings in half of the usual rest", readings)
+		}
 	})
 }
