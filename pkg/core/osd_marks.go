@@ -37,6 +37,9 @@ func (s *State) recentOSDMarks(name NodeName, now Time) []Time {
 	})
 }
 
+// LastOSDMark returns when keepone has last begun to mark the OSDs of a silent node down, or 0.
+func (s *State) LastOSDMark(name NodeName) Time { return s.Tables[TableOSDMarks][string(name)].At }
+
 // RecordOSDMark returns the command that must be committed before the OSDs of a silent node are marked down, so that every
 // later leader counts the mark.
 func (s *State) RecordOSDMark(name NodeName, now Time) SetRow {

@@ -108,6 +108,14 @@ func (c cephMachine) CallElection(ctx context.Context, at []netip.Addr) error {
 	return errors.Join(errs...)
 }
 
+func (c cephMachine) RejoinQuorum(ctx context.Context) error {
+	var errs []error
+	for _, monitor := range c.monitors() {
+		errs = append(errs, monitor.Rejoin(ctx))
+	}
+	return errors.Join(errs...)
+}
+
 func (cephMachine) HasOSDs() bool { return len(cephmon.LocalOSDSockets()) > 0 }
 
 func (cephMachine) FetchMaps(ctx context.Context) error {

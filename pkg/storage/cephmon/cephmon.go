@@ -160,6 +160,16 @@ func (m Monitor) CallElection(ctx context.Context, silent []netip.Addr) error {
 	return m.request(ctx, nil, "quorum enter")
 }
 
+// Rejoin starts an election for a monitor that was cut off. The monitor may count itself in a quorum that is gone, or wait for the
+// result of an election that is over.
+func (m Monitor) Rejoin(ctx context.Context) error {
+	status, err := m.status(ctx)
+	if err != nil || !status.votes() {
+		return err
+	}
+	return m.request(ctx, nil, "quorum enter")
+}
+
 // status is a part of a monitor's response to mon_status.
 type status struct {
 	State  string

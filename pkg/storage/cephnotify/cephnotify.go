@@ -8,7 +8,7 @@
 //
 // That needs a proof that the whole node is off, because Ceph then serves data without waiting for the lost
 // OSDs. If such an OSD still ran, its clients might read old data for some seconds. silent.go has the steps
-// that need no proof. refresh.go brings back OSDs that run, but do not know that Ceph has marked them down.
+// that need no proof. rejoin.go and refresh.go bring back OSDs that run, but do not know that Ceph has marked them down.
 package cephnotify
 
 import (
@@ -56,6 +56,8 @@ type Machine interface {
 	AnyResponds(ctx context.Context, at []netip.AddrPort) bool
 	// CallElection is ReplaceQuorum with the monitors' own timeout, which outlasts the lease of a monitor that still runs.
 	CallElection(ctx context.Context, at []netip.Addr) error
+	// RejoinQuorum has this node's monitors start an election after they were cut off.
+	RejoinQuorum(ctx context.Context) error
 	// HasOSDs reports whether an OSD runs on this node.
 	HasOSDs() bool
 	// FetchMaps makes each OSD on this node fetch the newest map from the monitors. An OSD that is down in that map rejoins.
@@ -115,6 +117,7 @@ func (n Notifier) Run(ctx context.Context) {
 		group.Go(ctx, func(ctx context.Context) { n.Placement.survey(ctx, n) })
 	}
 	group.Go(ctx, n.refreshOSDs)
+	group.Go(ctx, n.rejoinAfterMarks)
 	holders := witnesses{}
 	for ctx.Err() == nil {
 		state, changed := n.Watch()

@@ -81,8 +81,9 @@ func (*cluster) CallElection(context.Context, []netip.Addr) error   { return nil
 func (*cluster) MarkSilentDown(context.Context, []netip.Addr, []netip.AddrPort) ([]string, error) {
 	return nil, nil
 }
-func (*cluster) HasOSDs() bool                   { return false }
-func (*cluster) FetchMaps(context.Context) error { return nil }
+func (c *cluster) RejoinQuorum(context.Context) error { c.note("rejoin"); return nil }
+func (*cluster) HasOSDs() bool                        { return false }
+func (*cluster) FetchMaps(context.Context) error      { return nil }
 
 func (c *cluster) Up(_ context.Context, at []netip.Addr) ([]string, error) {
 	return c.osdsAt(at, false)
