@@ -70,17 +70,19 @@ func (size volumeSize) measure(ctx context.Context, c *harness.Cluster) (harness
 
 // fill replaces the volume by a large one with data, and returns its holder.
 func (size volumeSize) fill(ctx context.Context, c *harness.Cluster) (*lab.Node, error) {
-	holder, err := useLargeVolume(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	const script = `cd "$0/rootfs/root" && mkdir small large && head -c "$1"M /dev/urandom | split -b 10K -a 4 - small/ &&
-		head -c "$2"M /dev/urandom | split -b 20M - large/ && sync -f .`
+	const tarball = lab.SharedFolder + "/large.tar"
+	const script = `cp "$0" "$1" && mkdir -p "$1.d/rootfs/root/small" && cd "$1.d" &&
+		head -c "$2"M /dev/urandom | split -b 10K -a 4 - rootfs/root/small/ &&
+		head -c "$3"M /dev/urandom | split -b 20M - rootfs/root/large- && tar -rf "$1" rootfs/root && rm -r "$1.d"`
 	small := int(size) / 5
-	if _, err := holder.Exec(ctx, "sh", "-c", script, harness.VolumeDir, strconv.Itoa(small), strconv.Itoa(int(size)-small)); err != nil {
+	if _, err := c.Node(1).Exec(ctx, "sh", "-c", script, harness.FrontendTar, tarball, strconv.Itoa(small), strconv.Itoa(int(size)-small)); err != nil {
 		return nil, err
 	}
-	return holder, harness.Pass(ctx, 65*time.Second) // `leave` copies the files of the last minute twice
+	holder, err := useLargeVolume(ctx, c, tarball)
+	if err := errors.Join(err, os.Remove(c.Shared("large.tar"))); err != nil {
+		return nil, err
+	}
+	return holder, harness.Pass(ctx, time.Minute) // `leave` copies the files of the last minute twice
 }
 
 // jobMeter records how long commands take on a node, and the processor time of their work.
