@@ -160,6 +160,12 @@ func configure(device string, backing *os.File) (*Loop, error) {
 	return loop, nil
 }
 
+// ReadAhead sets how far the kernel reads ahead in a file that is read sequentially.
+func (l *Loop) ReadAhead(bytes int) error {
+	const sectorSize = 512
+	return unix.IoctlSetInt(int(l.file.Fd()), unix.BLKRASET, bytes/sectorSize)
+}
+
 // Keep keeps the device attached when its last user is gone, until Drop.
 func (l *Loop) Keep() error {
 	info, err := unix.IoctlLoopGetStatus64(int(l.file.Fd()))

@@ -26,6 +26,9 @@ import (
 // discardAfter is how long a job that has failed or was canceled writes back. Nobody needs the rest of its data.
 const discardAfter = 10 * time.Second
 
+// jobReadAhead makes a copy of large files use the largest requests, and several at a time.
+const jobReadAhead = 4 << 20
+
 // lockJob waits for an earlier job that still unmounts the volume, and removes the mounts of one that was killed.
 func lockJob(ctx context.Context, v storage.Volume) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, undoTimeout)
@@ -143,6 +146,7 @@ func (m *mappedImage) attach(ctx context.Context, dir string) error {
 		return err
 	}
 	m.device = loop.Device
+	_ = loop.ReadAhead(jobReadAhead) // it only saves time
 	m.undo = append(m.undo, func(ctx context.Context) error {
 		return errors.Join(loop.Release(), blockfs.Cleared(ctx, loop.Device, m.server.Path()))
 	})
