@@ -115,6 +115,7 @@ func (d *differ) values(what, command string, want, have []Set) {
 // compareValue returns what is wrong with a live value, or "", and the value that corrects it.
 func compareValue(name, want, got string, isSet bool) (problem, correct string) {
 	switch {
+	case name == transitionDelay: // it only saves time
 	case !isSet && name == privilege:
 		return fmt.Sprintf("is not set: it must be %s, or the BMC refuses a user that has no higher privilege", want), want
 	case !isSet && name == spareVMs:

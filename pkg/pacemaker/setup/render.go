@@ -34,7 +34,7 @@ func (s Setup) PCS() string {
 	p.raw("pcs cluster cib " + cibFile)
 	p.raw("cp " + cibFile + " " + cibFile + ".before")
 	p.comment("the cluster")
-	p.command([]string{"property", "set"}, pairs(s.CIB.Properties)...)
+	p.command([]string{"property", "set"}, append(pairs(s.CIB.Properties), "--force")...) // unlike Pacemaker, pcs knows no milliseconds
 	p.comment("services")
 	for _, c := range s.CIB.Resources.Clones {
 		p.clone(c)

@@ -158,6 +158,8 @@ func (b *builder) host(node core.NodeName) string {
 	return b.o.Hosts[i]
 }
 
+const transitionDelay = "transition-delay"
+
 func (b *builder) properties() {
 	b.cib.Properties = set("cib-bootstrap-options",
 		"stonith-enabled", "true",
@@ -165,6 +167,9 @@ func (b *builder) properties() {
 		"no-quorum-policy", "freeze",
 		// Pacemaker checks at least this often for failures that have expired.
 		"cluster-recheck-interval", "60s",
+		// The loss of a node makes the DC change the CIB several times. If one change is still pending when the DC wants to call
+		// the scheduler, it sleeps for a second (do_pe_invoke_callback). This delay lets those changes finish first.
+		transitionDelay, "100ms",
 		"stonith-timeout", formatDuration(fenceTimeout))
 }
 

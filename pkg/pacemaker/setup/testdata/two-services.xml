@@ -5,6 +5,7 @@
         <nvpair id="cib-bootstrap-options-stonith-enabled" name="stonith-enabled" value="true"/>
         <nvpair id="cib-bootstrap-options-no-quorum-policy" name="no-quorum-policy" value="freeze"/>
         <nvpair id="cib-bootstrap-options-cluster-recheck-interval" name="cluster-recheck-interval" value="60s"/>
+        <nvpair id="cib-bootstrap-options-transition-delay" name="transition-delay" value="100ms"/>
         <nvpair id="cib-bootstrap-options-stonith-timeout" name="stonith-timeout" value="60s"/>
       </cluster_property_set>
     </crm_config>
