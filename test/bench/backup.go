@@ -53,22 +53,22 @@ func measureBackup(ctx context.Context, c *harness.Cluster) (harness.Sample, err
 
 // fillLargeVolume replaces the volume by one of 10 GiB, and makes its first backup.
 func fillLargeVolume(ctx context.Context, c *harness.Cluster) error {
-	holder, err := useLargeVolume(ctx, c, harness.FrontendTar)
+	holder, err := replaceVolume(ctx, c, "10G", harness.FrontendTar)
 	if err != nil {
 		return err
 	}
 	return errors.Join(writeRandom(ctx, c, holder, benchData, 0), c.BackUp(ctx, c.Node(1), "contains a full backup", "--init"))
 }
 
-// useLargeVolume replaces the volume by one of 10 GiB from a tarball on the first node, and returns its holder.
-func useLargeVolume(ctx context.Context, c *harness.Cluster, tarball string) (*lab.Node, error) {
+// replaceVolume replaces the volume by one from a tarball on the first node, and returns its holder.
+func replaceVolume(ctx context.Context, c *harness.Cluster, size, tarball string) (*lab.Node, error) {
 	ask := c.Node(1)
 	_, err := c.Keepone(ctx, ask, "service", "stop", harness.Service, "--yes")
 	if err == nil {
 		_, err = c.RBD(ctx, "rm", "--no-progress", harness.Image)
 	}
 	if err == nil {
-		_, err = c.Keepone(ctx, ask, "volume", "create", harness.Service, "--size", "10G", "--from", tarball)
+		_, err = c.Keepone(ctx, ask, "volume", "create", harness.Service, "--size", size, "--from", tarball)
 	}
 	if err == nil {
 		_, err = c.Keepone(ctx, ask, "service", "start", harness.Service)

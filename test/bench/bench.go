@@ -84,7 +84,7 @@ var benches = append([]benchCase{
 	},
 	{
 		name: "converged-unplugged", unit: "s", nodes: 3, opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}, run: lose(harness.CutWithBMC),
-		mark: mark{Median: 20, Max: 20}, note: "as converged, and the BMC dies too",
+		mark: mark{Median: 6, Max: 8}, note: "as converged, and the BMC dies too",
 	},
 	{
 		name: "converged-bystander", unit: "s", nodes: 3, opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}, run: harness.LoseBystander,

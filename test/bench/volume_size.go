@@ -78,7 +78,8 @@ func (size volumeSize) fill(ctx context.Context, c *harness.Cluster) (*lab.Node,
 	if _, err := c.Node(1).Exec(ctx, "sh", "-c", script, harness.FrontendTar, tarball, strconv.Itoa(small), strconv.Itoa(int(size)-small)); err != nil {
 		return nil, err
 	}
-	holder, err := useLargeVolume(ctx, c, tarball)
+	// `rbd export` also needs time for the empty part.
+	holder, err := replaceVolume(ctx, c, fmt.Sprint(size*3/2+200, "M"), tarball)
 	if err := errors.Join(err, os.Remove(c.Shared("large.tar"))); err != nil {
 		return nil, err
 	}

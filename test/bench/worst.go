@@ -26,11 +26,11 @@ func init() {
 			},
 		},
 		{
-			name: "converged-hang", opts: converged, mark: mark{Median: 20, Max: 20}, run: lose(harness.Hang), stock: stockLose(harness.Hang),
+			name: "converged-hang", opts: converged, mark: mark{Median: 6, Max: 8}, run: lose(harness.Hang), stock: stockLose(harness.Hang),
 			note: "the holder hangs with its monitor and OSD, and has no VMs",
 		},
 		{
-			name: "converged-hang-guests", opts: converged, runs: runsWithWait, mark: mark{Median: 20, Max: 20}, edit: harness.LimitsByDefault, run: cloud.HangWithVMs,
+			name: "converged-hang-guests", opts: converged, runs: runsWithWait, mark: mark{Median: 6, Max: 8}, edit: harness.LimitsByDefault, run: cloud.HangWithVMs,
 			note: "as converged-hang, but the holder has a VM, which starts elsewhere after guests_after",
 		},
 	} {
