@@ -37,6 +37,7 @@ var webMethods = map[string]Role{
 
 	api.MethodConfig: never, api.MethodConfigCheck: never, api.MethodConfigApply: never, api.MethodToken: never, api.MethodLeave: never, api.MethodShutdown: never,
 	volume.MethodCreate: never, volume.MethodExport: never, volume.MethodBackup: never, volume.MethodGrow: never, api.MethodDoctor: never, api.MethodFenceCheck: never,
+	volume.MethodCopyInAdvance:  never,
 	api.MethodAcceptCertificate: never, api.MethodFinalize: never, api.MethodCosts: never, volume.MethodTakeSnapshot: never, volume.MethodRollback: never,
 	volume.MethodBackupKey: never, volume.MethodPrepareBackups: never,
 	volume.MethodRehearse: never, volume.MethodUpgrade: never, opennebula.MethodReconcile: never, opennebula.MethodMoveVMs: never,
