@@ -104,3 +104,23 @@ func TestNoProvisionalStopBeforeTheUpgradeIsFinalized(t *testing.T) {
 		}
 	})
 }
+
+// The leader enables a resource with crm.TemporaryRole if the node that serves the request is lost.
+func TestOnlyARestartAndARollbackStopTemporarily(t *testing.T) {
+	for kind, want := range map[core.RequestKind]string{
+		core.RequestStop:     crm.ProvisionalRole,
+		core.RequestRestart:  crm.TemporaryRole,
+		core.RequestRollback: crm.TemporaryRole,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newStyleOne(t)
+			m.isIdle = true
+			during := make(chan string, 1)
+			time.AfterFunc(time.Second/2, func() { during <- m.targetRole("container-one") })
+			_, err := m.request(kind)
+			if role := <-during; role != want || err != nil {
+				t.Errorf("%s: the target-role was %q, want %q: %v", kind, role, want, err)
+			}
+		})
+	}
+}
