@@ -43,11 +43,6 @@ func unfinishedUpgrades(state *core.State) []upgrade {
 	return all
 }
 
-// isAttended reports whether the node that began the upgrade may still work on it.
-func (u upgrade) isAttended(state *core.State) bool {
-	return slices.ContainsFunc(state.RunningOperations(u.service), func(o core.Operation) bool { return o.Token == u.Operation })
-}
-
 // upgradeRunBy describes an upgrade that a node is running, or returns "". Without that node the upgrade fails.
 func upgradeRunBy(state *core.State, node core.NodeName) string {
 	for _, name := range state.ServiceNames() {
@@ -126,9 +121,9 @@ func (s *Controller) finishUpgrade(ctx context.Context, p poll, u upgrade) step.
 		return step.Wait("the interrupted upgrade of %s is being rolled back", u.service)
 	case svc.Stopped && !slices.Contains(p.shutdown.Services, u.service):
 		return step.Done() // an operator has stopped it
-	case u.isAttended(p.state) && svc.Stopped:
+	case u.IsAttended(p.state, u.service) && svc.Stopped:
 		return step.Wait("the interrupted upgrade of %s has not exited yet", u.service)
-	case u.isAttended(p.state):
+	case u.IsAttended(p.state, u.service):
 		return step.Done() // the shutdown was cancelled in time
 	case u.isRolledBack(p.state):
 		return s.closeUpgrade(ctx, p, u, fmt.Sprintf("%s, which is rolled back to snapshot %s", interrupted, u.Snapshot))
@@ -174,7 +169,7 @@ func abandonedUpgrades(state *core.State) []upgrade {
 	if len(upgrades) == 0 || plan.CurrentPower(state).Order != nil {
 		return nil
 	}
-	return slices.DeleteFunc(upgrades, func(u upgrade) bool { return u.isAttended(state) || state.RollsBack(u.service) })
+	return slices.DeleteFunc(upgrades, func(u upgrade) bool { return u.IsAttended(state, u.service) || state.RollsBack(u.service) })
 }
 
 func hasAbandonedUpgrade(state *core.State) bool { return len(abandonedUpgrades(state)) > 0 }

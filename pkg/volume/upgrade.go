@@ -142,6 +142,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	}
 	record := UnfinishedUpgrade{Operation: upgrade.Token, Snapshot: result.Snapshot, AutoRollback: request.AutoRollback, Began: s.Cluster.State().Now}
 	if err := s.recordUpgrade(daemon, request.Service, record); err != nil {
+		s.withdrawUpgrade(daemon, request.Service, upgrade.Token) // a commit without a response may have succeeded
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
 	// The snapshot may have waited for a failover. A command that is sent to the lost holder would count as interrupted.
@@ -152,7 +153,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	ran := s.runOf(request.Service)
 	exit, err := requests.AskCancellable[int](ctx, s.Server, c, holder, workCommand, commandOrder{request.Service, request.Command}, send)
 	if rpc.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
-		_ = s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
+		s.withdrawUpgrade(daemon, request.Service, upgrade.Token)
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
 	outcome := upgradeOutcome{}

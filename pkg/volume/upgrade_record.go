@@ -3,6 +3,8 @@ package volume
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -30,9 +32,20 @@ type UnfinishedUpgrade struct {
 	TakenOver bool `json:",omitempty"`
 }
 
-// recordUpgrade stores the row of an upgrade.
+// IsAttended reports whether the node that began the upgrade of a service may still work on it.
+func (u UnfinishedUpgrade) IsAttended(state *core.State, service core.ServiceName) bool {
+	return slices.ContainsFunc(state.RunningOperations(service), func(o core.Operation) bool { return o.Token == u.Operation })
+}
+
+// errExpired means that the operation of an upgrade has expired before its command.
+var errExpired = errors.New("this node was unreachable since the snapshot: repeat the command")
+
+// recordUpgrade stores the row of an upgrade. I8: it returns errExpired instead of a row that the leader would roll back at once.
 func (s *Server) recordUpgrade(ctx context.Context, service core.ServiceName, upgrade UnfinishedUpgrade) error {
 	return s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		if !upgrade.IsAttended(state, service) {
+			return nil, errExpired
+		}
 		put, err := UnfinishedUpgrades.Put(state, string(service), upgrade)
 		put.Service = service
 		return put, err
@@ -69,8 +82,34 @@ func (s *Server) updateUpgrade(ctx context.Context, service core.ServiceName, op
 // keepUpgrade changes the row of an upgrade, and retries while the cluster elects a leader. I8: only after it has succeeded may
 // this node roll back, because the leader may have rolled back hours ago, while this node hung.
 func (s *Server) keepUpgrade(ctx context.Context, service core.ServiceName, record UnfinishedUpgrade) error {
+	return retryDuringElection(ctx, func() error { return s.updateUpgrade(ctx, service, record.Operation, &record) })
+}
+
+// withdrawUpgrade removes the row of an upgrade whose command was not run. I8: it also does so if the leader has taken the row
+// over, because a rollback would undo only what users have done.
+func (s *Server) withdrawUpgrade(ctx context.Context, service core.ServiceName, operation string) {
+	withdraw := func(state *core.State) (core.Command, error) {
+		row, has := UnfinishedUpgrades.Get(state, string(service))
+		if !has || row.Value.Operation != operation {
+			return nil, nil
+		}
+		remove := UnfinishedUpgrades.Remove(state, string(service))
+		if row.Value.TakenOver {
+			remove.EventKind = core.EventVolume
+			remove.Service = service
+			remove.Reason = fmt.Sprintf("the command of the interrupted upgrade of %s was not run, so no rollback is needed", service)
+		}
+		return remove, nil
+	}
+	if err := retryDuringElection(ctx, func() error { return s.CommitChange(ctx, withdraw) }); err != nil {
+		s.Log.Warn("an upgrade whose command was not run counts as interrupted", "service", string(service), "err", err)
+	}
+}
+
+// retryDuringElection repeats a change of an upgrade's row until it succeeds or returns errTakenOver, for up to lostHolderTimeout.
+func retryDuringElection(ctx context.Context, change func() error) error {
 	for began := clock.Now(ctx); ; {
-		err := s.updateUpgrade(ctx, service, record.Operation, &record)
+		err := change()
 		if err == nil || errors.Is(err, errTakenOver) || clock.Since(ctx, began) >= lostHolderTimeout {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -77,4 +78,44 @@ func TestUpgradeThatTheLeaderHasTakenOverIsLeftAlone(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The leader takes the node for lost just before the command, which the holder then refuses. A rollback would undo only the work of users.
+func TestUpgradeWhoseCommandWasRefusedIsWithdrawnFromTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := newWithVolume(t)
+		_, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+			state := v.State()
+			row, _ := v.unfinished()
+			row.TakenOver = true
+			change, _ := UnfinishedUpgrades.Put(&state, "one", row)
+			v.Apply(change)
+			return -1, rpc.Refuse("the container does not run")
+		})
+		if row, has := v.unfinished(); has || err == nil {
+			t.Errorf("the row is %+v, and the error is %v", row, err)
+		}
+	})
+}
+
+func TestUpgradeWhoseOperationHasExpiredRunsNoCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := newWithVolume(t)
+		s.Jobs.Run = func(ctx context.Context, j Job, each func(JobProgress)) error {
+			err := v.volumes(ctx, j, each)
+			for _, o := range v.State().Operations {
+				if o.Kind == core.OperationUpgrade && j.Snapshot.Take != "" {
+					v.Apply(core.EndOperation{Token: o.Token})
+				}
+			}
+			return err
+		}
+		_, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+			t.Error("the command has run")
+			return 0, nil
+		})
+		if _, has := v.unfinished(); has || err == nil || !strings.Contains(err.Error(), errExpired.Error()) {
+			t.Errorf("there is a row: %t. The error is %v", has, err)
+		}
+	})
 }
