@@ -218,6 +218,7 @@ func (c *cloud) restore(db *database) {
 			g.lock = g.Lock
 		}
 		g.byHand = afterRollback
+		c.noteRollbackOf(g)
 		for _, p := range g.copies {
 			p.predatesRollback = true
 		}

@@ -36,6 +36,8 @@ type vmHarm struct {
 	// mayBeSuspectUntil is how long keepone may have a reason to hold the VM back. It does not expire while the VM is down.
 	mayBeSuspectUntil time.Duration
 	restartedAt       time.Duration
+	// leftBeforeFailure is a machine that has failed during the VM's probation, while the VM was elsewhere.
+	leftBeforeFailure *node
 	killedBy          *cloudHost // for lack of memory, since it last started
 	heldSince         time.Duration
 	requests          int // of the operator, since it last ran
@@ -128,6 +130,7 @@ func (c *cloud) reactToStart(g *simVM, p *vmCopy) {
 	}
 	g.killedBy = nil
 	g.restartedAt = c.w.now
+	g.leftBeforeFailure = nil
 	g.requests = 0
 	if g.hangsHosts {
 		c.w.at(harmDelay, func() { c.hangHost(g, p) })
@@ -155,6 +158,17 @@ func (c *cloud) noteFailureOn(n *node, victim *simVM) {
 		if g != victim && mayBeThere && (wasStarting || wasStarted || wasBelied) {
 			g.mayBeSuspectUntil = c.w.now + suspicionTime + longestSilence
 		}
+		if wasStarted && !mayBeThere && victim == nil {
+			g.leftBeforeFailure = n
+		}
+	}
+}
+
+// noteRollbackOf notes that a rollback may have undone the record of a VM's migration. keepone then finds the VM on the host that
+// has failed.
+func (c *cloud) noteRollbackOf(g *simVM) {
+	if c.hostOf(g).n == g.leftBeforeFailure {
+		g.mayBeSuspectUntil = c.w.now + suspicionTime + longestSilence
 	}
 }
 
