@@ -26,21 +26,34 @@ func isBeforeVersion7(ctx context.Context, s *cloud.Estate) (bool, error) {
 	return strings.HasPrefix(version, "6."), err
 }
 
+// templateOfRole creates a VM template with some lines, and returns the members of a role's JSON that name it.
+func templateOfRole(ctx context.Context, s *cloud.Estate, lines string) (string, error) {
+	template, err := s.Allocate(ctx, "template", s.VMTemplate(lines))
+	if err != nil {
+		return "", err
+	}
+	isOld, err := isBeforeVersion7(ctx, s)
+	if isOld {
+		return fmt.Sprintf(`"vm_template": %d`, template), err
+	}
+	return fmt.Sprintf(`"type": "vm", "template_id": %d`, template), err
+}
+
+// instantiateService starts a service of OneFlow whose JSON has some more members.
+func instantiateService(ctx context.Context, s *cloud.Estate, name, members string) error {
+	service := fmt.Sprintf(`{"name": %q, "deployment": "straight", %s}`, name, members)
+	return asOneadmin(ctx, s.Cluster, fmt.Sprintf("echo '%s' >flow.json && oneflow-template create flow.json && oneflow-template instantiate %s", service, name))
+}
+
 // deployService starts a service of OneFlow whose second VM waits for the first one.
 func (in *interruption) deployService(ctx context.Context) error {
 	name := fmt.Sprint("shop-", in.rounds)
-	template, err := in.Allocate(ctx, "template", in.VMTemplate(fmt.Sprintf("NAME = %s\nSCHED_REQUIREMENTS = \"ID = %d\"", name, in.HostID(in.hosts[1]))))
+	template, err := templateOfRole(ctx, in.Estate, fmt.Sprintf("NAME = %s\nSCHED_REQUIREMENTS = \"ID = %d\"", name, in.HostID(in.hosts[1])))
 	if err != nil {
 		return err
 	}
-	role := fmt.Sprintf(`"cardinality": 1, "type": "vm", "template_id": %d`, template)
-	if isOld, err := isBeforeVersion7(ctx, in.Estate); err != nil {
-		return err
-	} else if isOld {
-		role = fmt.Sprintf(`"cardinality": 1, "vm_template": %d`, template)
-	}
-	service := fmt.Sprintf(`{"name": %q, "deployment": "straight", "roles": [{"name": "db", %s}, {"name": "web", "parents": ["db"], %[2]s}]}`, name, role)
-	return asOneadmin(ctx, in.Cluster, fmt.Sprintf("echo '%s' >flow.json && oneflow-template create flow.json && oneflow-template instantiate %s", service, name))
+	roles := fmt.Sprintf(`"roles": [{"name": "db", "cardinality": 1, %s}, {"name": "web", "cardinality": 1, "parents": ["db"], %[1]s}]`, template)
+	return instantiateService(ctx, in.Estate, name, roles)
 }
 
 // expectServicesRun returns an error unless each service of OneFlow is in the state RUNNING.

@@ -119,6 +119,9 @@ func (o *Cloud) VMTemplate(lines string) string {
 	if !strings.Contains(lines, "NAME = ") {
 		lines += "\nNAME = guest"
 	}
+	if o.HasRealFrontend() && !strings.Contains(lines, "CPU = ") {
+		lines += "\nCPU = 0.1"
+	}
 	return lines + "\n" + o.site.guest
 }
 

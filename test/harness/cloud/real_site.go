@@ -80,7 +80,7 @@ func (s *Estate) addDatastoresAndGuest(ctx context.Context) error {
 		return err
 	}
 	image, err := s.addImage(ctx, images)
-	s.site.guest = fmt.Sprintf("CPU = 0.1\nMEMORY = 32\nOS = [ ARCH = x86_64, MACHINE = pc ]\nCONTEXT = [ NETWORK = YES ]\nDISK = [ IMAGE_ID = %d ]\n%s\n", image, s.NIC())
+	s.site.guest = fmt.Sprintf("MEMORY = 32\nOS = [ ARCH = x86_64, MACHINE = pc ]\nCONTEXT = [ NETWORK = YES ]\nDISK = [ IMAGE_ID = %d ]\n%s\n", image, s.NIC())
 	return err
 }
 
