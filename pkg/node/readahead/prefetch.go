@@ -11,9 +11,12 @@ import (
 const (
 	// readers is the number of files that are opened at the same time. Each open waits for directories and for the inode.
 	readers = 16
-	// adviceSize is the smallest read-ahead window of a block device. The kernel reads no more than one window for each call.
-	adviceSize = 128 << 10
 )
+
+// adviceSizes are the sizes in which a part is requested. The kernel reads no more than the device's window for each call. The
+// first size is the usual window, and needs the fewest requests to the storage. The last one is the smallest window, and requests
+// what is left.
+var adviceSizes = []int64{1 << 20, 128 << 10}
 
 // prefetch starts reading the parts of the files into the page cache. It does not wait for the data.
 func prefetch(ctx context.Context, root int, files list) {
@@ -37,8 +40,10 @@ func prefetchFile(ctx context.Context, root int, f file) {
 	defer func() { _ = unix.Close(fd) }()
 	for _, p := range f.Parts {
 		offset, length := p[0], p[1]
-		for done := int64(0); done < length && ctx.Err() == nil; done += adviceSize {
-			_ = unix.Fadvise(fd, offset+done, min(adviceSize, length-done), unix.FADV_WILLNEED)
+		for _, size := range adviceSizes {
+			for done := int64(0); done < length && ctx.Err() == nil; done += size {
+				_ = unix.Fadvise(fd, offset+done, min(size, length-done), unix.FADV_WILLNEED)
+			}
 		}
 	}
 }
