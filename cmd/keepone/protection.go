@@ -23,7 +23,7 @@ func vmListCommand(c *console.Console) *cobra.Command {
 			"A `protected` VM restarts both when its host's BMC responds and when the host's plug is pulled. A `bmc-only` VM stays " +
 			"down after a pulled plug. A `storage-only` VM restarts only if keepone can cut its host off from Ceph, because no " +
 			"fence device works. A VM with KEEPONE_RESTART = no in its template is `excluded`.\n\n" +
-			"The exit code is 1 if OpenNebula can't be queried, or if --unprotected lists a VM.",
+			"The exit code is 1 if OpenNebula can't be queried, if the list has no verdicts, or if --unprotected lists a VM.",
 		Example: "keepone vm list\nkeepone vm list --unprotected -o json",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service), Patience: patience(wait)})
@@ -51,7 +51,7 @@ func hostListCommand(c *console.Console) *cobra.Command {
 		Short: "Show whether the cluster could lose each KVM host",
 		Long: "Lists each of OpenNebula's KVM hosts: how it is monitored, how it would be fenced, how many of its VMs are protected, " +
 			"and whether the other hosts have the capacity for them. Nothing is changed.\n\n" +
-			"The exit code is 1 if OpenNebula can't be queried.",
+			"The exit code is 1 if OpenNebula can't be queried, or if the list has no verdicts.",
 		Example: "keepone host list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service), OnlyHosts: true, Patience: patience(wait)})

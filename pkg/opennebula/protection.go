@@ -1,8 +1,11 @@
 package opennebula
 
 import (
+	"fmt"
+	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -26,8 +29,8 @@ type ProtectionRequest struct {
 	// Watches marks a caller that repeats its request every few seconds. It gets an older reading if a new one would be
 	// expensive, or would delay a restart of VMs.
 	Watches bool `json:",omitempty"`
-	// Patience is how long the caller waits for a new reading, if the cluster has not changed since the last one. It then gets that
-	// one, with its age. 0: until the new one is there.
+	// Patience is how long the caller waits for a new reading. It then gets the last one with its age, see also
+	// ProtectionReport.WithoutVerdicts. 0: until the new one is there.
 	Patience time.Duration `json:",omitempty"`
 	// Has identifies the readings that the caller has already. Their lists are omitted.
 	Has *Readings `json:",omitempty"` // a pointer keeps the struct comparable
@@ -41,7 +44,7 @@ func (r *Readings) Contains(service core.ServiceName, at core.Time) bool {
 	return r != nil && at != 0 && (*r)[service] == at
 }
 
-// ProtectionReport is the result of one reading of a front-end. It has no hosts and VMs if Summary.Unknown is set.
+// ProtectionReport is the result of one reading of a front-end. It has no verdicts if Summary.Unknown is set.
 type ProtectionReport struct {
 	Summary ProtectionSummary
 	Hosts   []HostProtection
@@ -50,6 +53,34 @@ type ProtectionReport struct {
 	At        core.Time `json:",omitempty"` // when the reading began
 	Basis     string    `json:",omitempty"` // ProtectionBasis at that time
 	Unchanged bool      `json:",omitempty"` // see ProtectionRequest.Has
+}
+
+// WithoutVerdicts returns what is left of a report that a change of the cluster has outdated: the hosts and VMs as OpenNebula has
+// listed them.
+func (r ProtectionReport) WithoutVerdicts() ProtectionReport {
+	age := r.Summary.Age
+	why := fmt.Sprintf("the cluster has changed since OpenNebula was read %s ago. keepone is reading it again, and `--wait` waits for that", terminal.Duration(age))
+	r.Summary = UnknownProtection(core.ServiceName(r.Summary.Service), why)
+	r.Summary.Age = age
+	r.VMs = slices.Clone(r.VMs)
+	for i := range r.VMs {
+		vm := &r.VMs[i]
+		if vm.Protection != ProtectionExcluded && vm.Protection != ProtectionNotRunning {
+			vm.Protection = ProtectionUnknown
+		}
+		vm.Target = ""
+		vm.UnpluggedTarget = ""
+		vm.Reasons = []Reason{}
+	}
+	r.Hosts = slices.Clone(r.Hosts)
+	for i := range r.Hosts {
+		h := &r.Hosts[i]
+		h.VMs = ProtectionCounts{Unknown: h.VMs.Wanted(), Excluded: h.VMs.Excluded}
+		h.Fencing = []FenceMethod{}
+		h.WithoutRoom = 0
+		h.Reasons = []Reason{}
+	}
+	return r
 }
 
 // Protection says after which failures of its host a VM would restart.

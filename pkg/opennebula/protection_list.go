@@ -144,7 +144,7 @@ func HostListText(w io.Writer, list HostList, style terminal.Style) error {
 			if h.Service != summary.Service {
 				continue
 			}
-			table = append(table, h.row())
+			table = append(table, h.row(summary.Unknown == ""))
 			for _, reason := range h.Reasons {
 				if !isPrinted[reason] {
 					isPrinted[reason] = true
@@ -157,7 +157,7 @@ func HostListText(w io.Writer, list HostList, style terminal.Style) error {
 	return p.Print(w)
 }
 
-func (h HostProtection) row() []string {
+func (h HostProtection) row(hasVerdicts bool) []string {
 	heartbeats := string(h.Heartbeats)
 	if h.Lost {
 		heartbeats = terminal.Red.Paint(heartbeats + ", lost")
@@ -168,14 +168,18 @@ func (h HostProtection) row() []string {
 	}
 	room := terminal.Green.Paint("yes")
 	switch {
-	case h.VMs.Wanted() == 0, h.Lost:
+	case h.VMs.Wanted() == 0, h.Lost, !hasVerdicts:
 		room = "-"
 	case h.WithoutRoom > 0:
 		room = terminal.Red.Paint(fmt.Sprintf("not for %d %s", h.WithoutRoom, phrase.Plural(h.WithoutRoom, "VM", "VMs")))
 	}
+	protected := "-"
+	if hasVerdicts {
+		protected = fmt.Sprintf("%d of %d", h.VMs.Protected, h.VMs.Wanted())
+	}
 	return []string{
 		terminal.Bold.Paint(shortName(h.Name)), h.State, heartbeats, terminal.Dash(strings.Join(methods, ", ")),
-		strconv.Itoa(h.VMs.Wanted() + h.VMs.Excluded), fmt.Sprintf("%d of %d", h.VMs.Protected, h.VMs.Wanted()), room,
+		strconv.Itoa(h.VMs.Wanted() + h.VMs.Excluded), protected, room,
 	}
 }
 

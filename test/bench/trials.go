@@ -91,7 +91,7 @@ func addKindsOfVMs(ctx context.Context, c *harness.Cluster) (*cloud.Estate, erro
 func awaitAllProtected(ctx context.Context, s *cloud.Estate) error {
 	return harness.Await(ctx, 10*time.Minute, "the protection of all VMs", func() error {
 		var list opennebula.VMList
-		out, _ := s.AnyUp().Exec(ctx, s.Program(), "vm", "list", "-o", "json") // with a problem the exit code is 1
+		out, _ := s.AnyUp().Exec(ctx, s.Program(), "vm", "list", "--wait", "-o", "json") // with a problem the exit code is 1
 		err := json.Unmarshal([]byte(out), &list)
 		lacking := slices.DeleteFunc(slices.Clone(list.VMs), func(vm opennebula.VMProtection) bool { return !vm.Protection.IsLacking() })
 		if len(lacking) > 0 || len(list.VMs) < len(s.All) {

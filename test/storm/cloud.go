@@ -92,7 +92,7 @@ func (s *storm) startIfHeldBack(ctx context.Context, g cloud.VM) {
 // onlyLimitLeavesVMsUnprotected reports whether there are unprotected VMs, and all of them have used up their restarts. That warning
 // is true for an hour after a storm.
 func (s *storm) onlyLimitLeavesVMsUnprotected(ctx context.Context) bool {
-	out, _ := s.Keepone(ctx, s.AnyUp(), "vm", "list", "--unprotected", "-o", "json") // with such a VM the exit code is 1
+	out, _ := s.Keepone(ctx, s.AnyUp(), "vm", "list", "--wait", "--unprotected", "-o", "json") // with such a VM the exit code is 1
 	var list opennebula.VMList
 	if json.Unmarshal([]byte(out), &list) != nil || len(list.VMs) == 0 {
 		return false

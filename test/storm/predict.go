@@ -85,7 +85,7 @@ func (s *storm) forecastLoss(ctx context.Context, f fault, lost *lab.Node) (*for
 	err = errors.Join(read(&found.whatIf, "what-if", "--lose", lost.Name, fmt.Sprintf("--bmc-dead=%t", found.isUnplugged)), read(&status, "status"))
 	found.tolerance = status.Tolerance
 	if s.site.cloud {
-		err = errors.Join(err, read(&found.vms, "vm", "list"))
+		err = errors.Join(err, read(&found.vms, "vm", "list", "--wait"))
 	}
 	if err == nil && len(found.whatIf.Services) == 0 {
 		err = errors.New("what-if names no service")

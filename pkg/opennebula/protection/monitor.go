@@ -262,24 +262,33 @@ func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (openneb
 }
 
 // Recent is Report for a caller with limited patience. If the new reading takes longer, it continues, and Recent returns the
-// last one. It never returns one that a change of the cluster has outdated.
+// last one. That has no verdicts if a change of the cluster has outdated it.
 func (m *Monitor) Recent(ctx context.Context, service core.ServiceName, patience time.Duration) (opennebula.ProtectionReport, error) {
-	if last, isValid := m.lastValid(service); isValid && !m.isResting(ctx, service, last) {
+	last := m.last(service)
+	if last.ended.IsZero() || last.report.Summary.Unknown != "" { // there is nothing to show instead
+		return m.Report(ctx, service)
+	}
+	if m.isOutdated(service, last) || !m.isResting(ctx, service, last) {
 		if _, err := clock.Wait(ctx, patience, m.request(service)); err != nil {
 			return opennebula.ProtectionReport{}, err
 		}
 	}
-	if last, isValid := m.lastValid(service); isValid {
-		return m.reportOf(last), nil
+	newest := m.last(service)
+	switch {
+	case newest.ended.IsZero():
+		return opennebula.ProtectionReport{Summary: opennebula.UnknownProtection(service, "the front-end has just left this node")}, nil
+	case newest.report.Summary.Unknown != "" || !m.isOutdated(service, newest):
+		return m.reportOf(newest), nil
+	case !newest.ended.Equal(last.ended): // readings are quick, and one often changes the cluster itself
+		return m.Report(ctx, service)
 	}
-	return m.Report(ctx, service)
+	return m.reportOf(newest).WithoutVerdicts(), nil
 }
 
-// lastValid returns the last reading, and whether it has succeeded in the cluster as that is now.
-func (m *Monitor) lastValid(service core.ServiceName) (reading, bool) {
+// isOutdated reports whether the cluster has changed since a reading began.
+func (m *Monitor) isOutdated(service core.ServiceName, r reading) bool {
 	state, _ := m.Cluster.Watch()
-	last := m.last(service)
-	return last, last.report.Summary.Unknown == "" && last.basis == opennebula.ProtectionBasis(&state, service)
+	return r.basis != opennebula.ProtectionBasis(&state, service)
 }
 
 // Watch is Report for a caller that repeats its request. It returns the last reading unless that is much older than it took.
@@ -287,7 +296,7 @@ func (m *Monitor) Watch(ctx context.Context, service core.ServiceName) (opennebu
 	state, _ := m.Cluster.Watch()
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
-	isCurrent := age < min(watchFactor*last.rest, opennebula.ProtectionInterval) && last.basis == opennebula.ProtectionBasis(&state, service)
+	isCurrent := age < min(watchFactor*last.rest, opennebula.ProtectionInterval) && !m.isOutdated(service, last)
 	isRestarting := opennebula.IsRestarting(&state, service, m.Cluster.Now())
 	if !isCurrent && age >= last.rest && !isRestarting {
 		m.readUnlessRestarting(ctx, service)

@@ -388,7 +388,15 @@ func TestImpatientCallerGetsTheLastValidReading(t *testing.T) {
 		f.pass(slow)
 		recent("after its end", 3, 0)
 		f.change(0, func() { addVM(); f.state.Maintenance.On = true })
-		recent("after a change of the cluster", 4, slow)
+		recent("after a change of the cluster", 3, patience)
+		outdated, _ := f.monitor.Recent(f.t.Context(), "front", patience)
+		if vm := outdated.VMs[0]; outdated.Summary.Unknown == "" || vm.Protection != opennebula.ProtectionUnknown || len(vm.Reasons) > 0 {
+			t.Errorf("an outdated verdict is shown: %+v", outdated)
+		}
+		f.pass(2 * slow)
+		if current, _ := f.monitor.Recent(f.t.Context(), "front", patience); len(current.VMs) != 4 || current.VMs[0].Protection != opennebula.ProtectionNone {
+			t.Errorf("after the new reading: %+v", current)
+		}
 	})
 }
 

@@ -65,7 +65,7 @@ func (d disaster) awaitProtected() error {
 }
 
 func (d disaster) checkProtection() error {
-	out, err := d.Node(1).Exec(d.ctx, d.Program(), "vm", "list", "-o", "json")
+	out, err := d.Node(1).Exec(d.ctx, d.Program(), "vm", "list", "--wait", "-o", "json")
 	var list opennebula.VMList
 	if err := errors.Join(err, json.Unmarshal([]byte(out), &list)); err != nil {
 		return err

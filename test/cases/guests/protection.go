@@ -76,7 +76,7 @@ func protectionOfVMs(ctx context.Context, s *cloud.Estate) error {
 func awaitProtection(ctx context.Context, s *cloud.Estate, want map[string]string) (opennebula.VMList, error) {
 	var list opennebula.VMList
 	err := harness.Await(ctx, cloud.RestartLimit, "the protection of the VMs", func() error {
-		out, err := s.AnyUp().Exec(ctx, s.Program(), "vm", "list", "-o", "json")
+		out, err := s.AnyUp().Exec(ctx, s.Program(), "vm", "list", "--wait", "-o", "json")
 		if err != nil {
 			return err
 		}

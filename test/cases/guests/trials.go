@@ -197,7 +197,7 @@ func predictionsMatchOutcomes(ctx context.Context, s *cloud.Estate) error {
 func awaitVerdicts(ctx context.Context, s *cloud.Estate) ([]opennebula.VMProtection, error) {
 	var list opennebula.VMList
 	err := harness.Await(ctx, 5*time.Minute, "a verdict for each VM", func() error {
-		out, _ := s.AnyUp().Exec(ctx, s.Program(), "vm", "list", "-o", "json") // with a problem the exit code is 1
+		out, _ := s.AnyUp().Exec(ctx, s.Program(), "vm", "list", "--wait", "-o", "json") // with a problem the exit code is 1
 		err := json.Unmarshal([]byte(out), &list)
 		at := slices.IndexFunc(list.VMs, func(vm opennebula.VMProtection) bool { return vm.Protection == opennebula.ProtectionUnknown })
 		if at >= 0 || len(list.VMs) < len(s.All) {

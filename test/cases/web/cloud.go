@@ -145,7 +145,7 @@ func (n cloudNight) matchesVMList(ctx context.Context) error {
 	return harness.Await(ctx, cloud.RestartLimit, "the same predictions on the page and in the list", func() error {
 		var list opennebula.VMList
 		var got map[string]string
-		if err := errors.Join(n.printedJSON(ctx, &list, "vm", "list"), n.Evaluate(rows, &got)); err != nil {
+		if err := errors.Join(n.printedJSON(ctx, &list, "vm", "list", "--wait"), n.Evaluate(rows, &got)); err != nil {
 			return err
 		}
 		want := map[string]string{}

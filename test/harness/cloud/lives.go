@@ -85,6 +85,9 @@ func (s *Estate) AwaitInspected(ctx context.Context) error {
 		if err := json.Unmarshal([]byte(out), &list); err != nil {
 			return err
 		}
+		if slices.ContainsFunc(list.Protection, func(p opennebula.ProtectionSummary) bool { return p.Unknown != "" }) {
+			return fmt.Errorf("there is no current reading: %+v", list.Protection)
+		}
 		isUninspected := func(r opennebula.Reason) bool { return r.Kind == opennebula.ReasonNotInspected }
 		for _, g := range vms {
 			isInspected := slices.ContainsFunc(list.VMs, func(vm opennebula.VMProtection) bool {
