@@ -10,6 +10,8 @@ import (
 	"strconv"
 
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/hooks"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/procs"
 )
 
 var (
@@ -17,9 +19,9 @@ var (
 	errDriversFailed = errors.New("drivers can't start") // they were printed
 )
 
-// runForDrivers carries out a command about OpenNebula's drivers. Three of them are not for people:
+// runForDrivers carries out a command about oned and its drivers. Only "drivers" is for people:
 // a driver's script runs "start-driver PID PROGRAM ARGUMENTS", and that starts "watch-driver" with
-// the same arguments. A script of the transfer driver runs "lcm-state VM".
+// the same arguments. A script of the transfer driver runs "lcm-state VM", and that of the hook driver "hold-hooks PID".
 func runForDrivers(ctx context.Context, records driver.Records, args []string, in *os.File, out io.Writer) error {
 	if len(args) == 1 && args[0] == "drivers" {
 		return printFailed(ctx, records, out)
@@ -27,12 +29,21 @@ func runForDrivers(ctx context.Context, records driver.Records, args []string, i
 	if len(args) == 2 && args[0] == "lcm-state" {
 		return printLCMState(ctx, args[1], out)
 	}
-	if len(args) < 3 || (args[0] != "start-driver" && args[0] != "watch-driver") {
+	if len(args) == 1 && commandsOfUnits[args[0]] != nil {
+		return commandsOfUnits[args[0]](ctx, out)
+	}
+	holdsHooks := len(args) == 2 && args[0] == "hold-hooks"
+	namesDriver := len(args) > 2 && (args[0] == "start-driver" || args[0] == "watch-driver")
+	if !holdsHooks && !namesDriver {
 		return errOtherCommand
 	}
 	pid, err := strconv.Atoi(args[1])
 	if err != nil || pid <= 0 {
 		return fmt.Errorf("%w: %q is not a process ID", errUsage, args[1])
+	}
+	if holdsHooks {
+		server := func() int { return procs.Read().HookServer() }
+		return hooks.Hold{Driver: pid, Input: in, Server: server, Limits: hooks.DefaultLimits}.Await(ctx)
 	}
 	d := driver.Driver{Name: driver.Name(args[2:]), PID: pid, Input: in, Records: records, Limits: driver.DefaultLimits}
 	if args[0] == "watch-driver" {

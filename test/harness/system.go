@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -79,6 +80,16 @@ func (s *System) Payload(l *lab.Lab) (p lab.Payload, size int, err error) {
 		p.Files[HostProgram], err = os.ReadFile(filepath.Join(l.BinDir, "keepone-host"))
 	}
 	return p, 1024, err
+}
+
+// SetUpWithoutHosts runs `keepone opennebula setup` for a front-end without KVM hosts, and expects some texts in its output.
+func (c *Cluster) SetUpWithoutHosts(ctx context.Context, want ...string) error {
+	// For the storage fence the setup checks the datastores' pool, and permissions that `keepone ceph setup` grants.
+	return InTurn(
+		func() error { return c.AddVMPool(ctx) },
+		func() error { return c.SetCaps(ctx, lab.CephUser, "mon", ceph.NewCaps(nil).Mon, "osd", "profile rbd") },
+		func() error { return c.Says(ctx, c.AnyUp(), []string{"opennebula", "setup", Service}, want...) },
+	)
 }
 
 const (

@@ -162,6 +162,17 @@ func (c *Client) Acknowledged() int {
 	return len(c.acked)
 }
 
+// Records returns the numbers of the records that were acknowledged so far.
+func (c *Client) Records() []uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var numbers []uint64
+	for _, a := range c.acked {
+		numbers = append(numbers, a.number)
+	}
+	return numbers
+}
+
 // Gap is a time without an acknowledgement.
 type Gap struct {
 	Last, First time.Time // the last acknowledgement before it and the first one after it; zero if there is none

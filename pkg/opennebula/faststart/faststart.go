@@ -1,5 +1,5 @@
 // Package faststart provides the files that make OpenNebula respond sooner after the start of its container. They
-// are drop-ins for systemd and a script. No file of OpenNebula is changed, so they also apply after its upgrade,
+// are a unit, drop-ins for systemd, and scripts. No file of OpenNebula is changed, so they also apply after its upgrade,
 // and they have no effect before it is installed.
 package faststart
 
@@ -30,13 +30,15 @@ func Boot() []File {
 	return files
 }
 
-// Drivers returns the files with which OpenNebula's drivers load at the same time, and move a VM with less work. They
-// need keepone-host beside the scripts, see package driver.
+// Drivers returns the files with which OpenNebula's drivers load at the same time and move a VM with less work, oned does not
+// sleep, and no hook is lost. They need keepone-host beside the scripts, see the packages driver, sleeps and hooks.
 func Drivers() []File {
 	return []File{
 		file("/usr/local/lib/keepone/start-driver.sh", "start-driver.sh"),
 		file(units+"opennebula.service.d/keepone-drivers.conf", "drivers.conf"),
 		file("/usr/local/lib/keepone/transfer.sh", "transfer.sh"),
+		file(units+"keepone-wake-oned.service", "wake-oned.service"),
+		file(units+"opennebula-hem.service.d/keepone-hooks.conf", "hooks.conf"),
 	}
 }
 

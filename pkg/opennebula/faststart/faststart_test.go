@@ -114,3 +114,27 @@ func TestStateForTransferScripts(t *testing.T) {
 		}
 	}
 }
+
+// TestInputOfTheHookDriver: it gets oned's requests after keepone-host has exited, also if that fails.
+func TestInputOfTheHookDriver(t *testing.T) {
+	sh, err := exec.LookPath("sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for host, want := range map[string]string{"#!/bin/sh\n[ $1 = hold-hooks ] && sleep 0.1 && echo $1 >$0.done; exit 1\n": "INIT hold-hooks\n", "": "INIT\n"} {
+		dir := t.TempDir()
+		write(t, dir+"/start-driver.sh", string(Drivers()[0].Text))
+		write(t, dir+"/one_hm", "#!/bin/bash\nread line\necho $line $(cat ${0%/*}/*.done 2>/dev/null)\n")
+		if host != "" {
+			write(t, dir+"/keepone-host", host)
+		}
+		if err := os.Symlink(sh, dir+"/oned"); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(t.Context(), dir+"/oned", "-c", `BASH_ENV=$0/start-driver.sh $0/one_hm; exit`, dir)
+		cmd.Stdin = strings.NewReader("INIT\n")
+		if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
+			t.Errorf("%q, %v", out, err)
+		}
+	}
+}

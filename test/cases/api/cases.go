@@ -22,6 +22,7 @@ func Cases() []lab.Case {
 		withRealFrontendOnly(cloud.Setup{}.Case("api/replaced-host", replacedHost), "the stand-in has no SSH"),
 		withRealFrontendOnly(cloud.Setup{}.Case("api/groups", groups), "the stand-in has no groups"),
 		withRealFrontendOnly(cloud.Setup{}.Case("api/placement", placement), "the stand-in has no groups, routers or OneFlow"),
+		withRealFrontendOnly(cloud.Setup{}.Case("api/hooks", hooks), "the stand-in has no hook server"),
 		harness.Setup{Takes: 2 * time.Minute}.Case("api/planned", harness.Planning(plannedWork)),
 		harness.Setup{System: &harness.System{Fast: true}}.Case("api/front-end", wholeFrontEnd),
 	}

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 	"github.com/keepone-ha/keepone/test/harness"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -29,14 +28,7 @@ sed -i '1a MAD = [ EXECUTABLE = "one_new", ARGUMENTS = "-t 1" ]' /etc/one/oned.c
 // fastStart sets up a front-end with SQLite, which then gets a new driver and a broken one. After a
 // power cut it answers without waiting for either. Status names the broken one until it is repaired.
 func fastStart(ctx context.Context, c *harness.Cluster) error {
-	// For the storage fence the setup checks the datastores' pool, and permissions that `keepone ceph setup` grants.
-	if err := c.AddVMPool(ctx); err != nil {
-		return err
-	}
-	if err := c.SetCaps(ctx, lab.CephUser, "mon", ceph.NewCaps(nil).Mon, "osd", "profile rbd"); err != nil {
-		return err
-	}
-	if err := c.Says(ctx, c.AnyUp(), []string{"opennebula", "setup", harness.Service}, "Installed the fast start", "its drivers load at the same time"); err != nil {
+	if err := c.SetUpWithoutHosts(ctx, "Installed the fast start", "its drivers load at the same time"); err != nil {
 		return err
 	}
 	if err := errors.Join(inHolder(ctx, c, newDriver, "/run/may-load"), inHolder(ctx, c, breakDriver+" && sync -f .", "one_market"), c.AwaitSettled(ctx)); err != nil {

@@ -8,12 +8,9 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"strings"
-	"sync"
 	"syscall"
 	"time"
 )
@@ -31,42 +28,29 @@ const (
 	monitord  = "onemonitord"
 )
 
-// runAsOned runs the front-end after a start like that of oned. It fails if a driver does not answer.
+// runAsOned runs the front-end between a start and a stop like those of oned. It fails if a driver does not respond.
 func runAsOned(ctx context.Context, _ []string) error {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	all, err := readDrivers("/etc/one/oned.conf")
-	if err != nil {
+	if err := catchGlibcSignal(); err != nil {
 		return err
 	}
 	compute(onedCPU)
-	for _, d := range all {
-		if filepath.Base(d.program) == monitord {
-			time.Sleep(onedSleep)
-		}
-		if err := d.keepRunning(ctx, &running); err != nil {
-			return err
-		}
+	stopDrivers, err := startDrivers("/etc/one/oned.conf")
+	defer stopDrivers()
+	if err != nil {
+		return err
 	}
 	return serve(ctx, "/var/lib/one")
 }
 
-// runAsMonitord is a driver that answers when its own drivers have.
-func runAsMonitord(ctx context.Context, _ []string) error {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	all, err := readDrivers("/etc/one/monitord.conf")
-	if err != nil {
+// runAsMonitord is a driver that responds when its own drivers have.
+func runAsMonitord(context.Context, []string) error {
+	if err := catchGlibcSignal(); err != nil {
 		return err
 	}
-	for _, d := range all {
-		if err := d.keepRunning(ctx, &running); err != nil {
-			return err
-		}
+	stopDrivers, err := startDrivers("/etc/one/monitord.conf")
+	defer stopDrivers()
+	if err != nil {
+		return err
 	}
 	return answerInit(os.Stdin, os.Stdout)
 }
@@ -135,56 +119,6 @@ func readDrivers(path string) ([]driver, error) {
 		all = append(all, d)
 	}
 	return all, nil
-}
-
-// keepRunning starts the driver and waits for its answer. Until ctx ends it starts the driver
-// again whenever its output ends, without a pause, as oned does.
-func (d driver) keepRunning(ctx context.Context, running *sync.WaitGroup) error {
-	wait, err := d.start(ctx)
-	if err != nil {
-		return fmt.Errorf("start driver %s: %w", d.program, err)
-	}
-	running.Go(func() {
-		for ctx.Err() == nil {
-			if err == nil {
-				wait()
-			}
-			wait, err = d.start(ctx)
-		}
-		if err == nil {
-			wait()
-		}
-	})
-	return nil
-}
-
-// start returns when the driver has answered. wait returns when it has ended.
-func (d driver) start(ctx context.Context) (wait func(), err error) {
-	out, toOned, err := os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.CommandContext(ctx, d.program, d.arguments) // oned passes all arguments as one
-	cmd.Stdout = toOned
-	in, err := cmd.StdinPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err = errors.Join(err, toOned.Close()); err != nil {
-		return nil, errors.Join(err, out.Close())
-	}
-	end := func() { _, _, _ = cmd.Process.Kill(), cmd.Wait(), out.Close() }
-	_, _ = io.WriteString(in, "INIT\n")
-	_ = out.SetReadDeadline(time.Now().Add(driverLimit))
-	if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "INIT SUCCESS") {
-		end()
-		return nil, errors.Join(fmt.Errorf("its answer to INIT is %q", line), err)
-	}
-	_ = out.SetReadDeadline(time.Time{})
-	return func() {
-		_, _ = io.Copy(io.Discard, out)
-		end()
-	}, nil
 }
 
 // notifyReady tells systemd that the ports are open, if it waits for that.

@@ -7,6 +7,9 @@ if [[ $keepone_parent == oned || $keepone_parent == onemonitord ]]; then
 	keepone_transfer=${BASH_ENV%/*}/transfer.sh
 	unset BASH_ENV # not for the scripts that the driver runs
 	"$keepone_host" start-driver $$ "$0" "$@" 2>/dev/null
+	if [[ $0 == */one_hm ]]; then # its events wait until opennebula-hem has subscribed to them
+		exec < <("$keepone_host" hold-hooks $$ >/dev/null 2>&1; exec cat)
+	fi
 	if [[ $0 == */one_tm ]]; then
 		export BASH_ENV=$keepone_transfer
 	fi
