@@ -13,7 +13,7 @@ func TestCompare(t *testing.T) {
 	if *m.BaselineMedian != 11 || *m.Ratio != 5.5 || m.BaselineRuns != 3 {
 		t.Errorf("got %v, %v, %d runs", *m.BaselineMedian, *m.Ratio, m.BaselineRuns)
 	}
-	if line := m.stockWords(); line != "  stock 11.00 s, ratio 5.5" {
+	if line := m.stockWords(); line != "  baseline 11.00 s, ratio 5.5" {
 		t.Errorf("got %q", line)
 	}
 }
@@ -24,7 +24,7 @@ func TestCompareNever(t *testing.T) {
 	if m.BaselineMedian != nil || m.Ratio != nil || m.BaselineRuns != 2 || !strings.HasPrefix(m.Baseline, "never within 2m0s") {
 		t.Errorf("got %+v", m)
 	}
-	if line := m.stockWords(); line != "  stock never within 2m0s" {
+	if line := m.stockWords(); line != "  baseline never within 2m0s" {
 		t.Errorf("got %q", line)
 	}
 }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/test/harness"
-	"github.com/keepone-ha/keepone/test/harness/cloud"
 	"github.com/keepone-ha/keepone/test/harness/pcmk"
 	"github.com/keepone-ha/keepone/test/lab"
 )
@@ -43,6 +42,8 @@ type benchCase struct {
 	stock      func(ctx context.Context, s *stock) (harness.Sample, error)        // the same with the stock stack; nil: it has no such function
 	stockTotem string                                                             // of the stock stack's corosync; empty: Debian's defaults
 	stockOf    string                                                             // replaces stock, as in view
+	peer       *peerCase                                                          // set: it measures OpenNebula's own HA instead of keepone
+	peerOf     string                                                             // replaces stock, as in view
 	views      []view
 	isReal     bool                                         // it measures the OpenNebula of FRONTEND. With that variable no other case runs
 	prepare    func(ctx context.Context, work string) error // on the machine itself, before the lab; nil: nothing
@@ -54,13 +55,14 @@ type view struct {
 	unit      string  // empty: the case's unit
 	phase     string  // empty: the whole
 	stockOf   string  // compares with the baseline of this case, which is earlier in the file
+	peerOf    string  // compares with the figure of this case, which is earlier in the file
 	ratioMark float64 // as in benchCase
 	mark      mark
 }
 
 // lines returns the case's own line and its views.
 func (b benchCase) lines() []view {
-	return append([]view{{name: b.name, stockOf: b.stockOf, ratioMark: b.ratioMark}}, b.views...)
+	return append([]view{{name: b.name, stockOf: b.stockOf, peerOf: b.peerOf, ratioMark: b.ratioMark}}, b.views...)
 }
 
 var benches = append([]benchCase{
@@ -263,14 +265,19 @@ func (b benchCase) begin(ctx context.Context, l *lab.Lab) (run func(context.Cont
 		return func(ctx context.Context) (harness.Sample, error) { return b.runManaged(ctx, m) },
 			func(ctx context.Context) error { return m.Recover(ctx) }, err
 	}
+	if b.peer != nil {
+		p, err := formRaftPeer(ctx, l, b.peer.election)
+		run = func(ctx context.Context) (harness.Sample, error) {
+			seconds, err := p.lose(ctx, b.peer.fault)
+			return harness.Sample{Value: seconds}, err
+		}
+		return run, func(context.Context) error { return nil }, err
+	}
 	edits := []harness.Edit{b.system.Use}
 	if b.edit != nil {
 		edits = append(edits, b.edit)
 	}
 	c, err := harness.Form(ctx, l, edits...)
-	if err == nil && b.isReal {
-		_, err = cloud.EstateOf(ctx, c)
-	}
 	if err == nil {
 		// A leader reads a late node's BMC early only if it has identified that BMC. By itself it does so within 30 s of its start.
 		// The check fails in the cases whose BMCs do not respond.

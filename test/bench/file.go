@@ -112,6 +112,10 @@ func of(samples []harness.Sample, phase string) []float64 {
 
 // against compares a line with its baseline: the case's own, or another case's from the file.
 func (f *benchFile) against(m *measured, line view, stock baseline) {
+	if line.peerOf != "" {
+		f.againstPeer(m, line.peerOf)
+		return
+	}
 	if line.stockOf == "" {
 		m.compare(line.phase, stock)
 		return
@@ -123,6 +127,18 @@ func (f *benchFile) against(m *measured, line view, stock baseline) {
 	}
 	m.Baseline, m.BaselineRuns = f.Cases[i].Baseline, f.Cases[i].BaselineRuns
 	m.beside(f.Cases[i].BaselineMedian)
+}
+
+// againstPeer makes the figure of another case the baseline of a line.
+func (f *benchFile) againstPeer(m *measured, name string) {
+	i := slices.IndexFunc(f.Cases, func(other measured) bool { return other.Name == name })
+	if i < 0 {
+		m.remark("what OpenNebula's own HA does is measured by CASE=" + name)
+		return
+	}
+	peer := f.Cases[i]
+	m.Baseline, m.BaselineRuns = name, peer.Runs
+	m.beside(&peer.Median)
 }
 
 // compare fills in the fields of a baseline. phase is the line's phase.
@@ -204,9 +220,9 @@ func (m measured) stockWords() string {
 	var words string
 	switch {
 	case m.BaselineMedian != nil:
-		words = fmt.Sprintf("  stock %.2f %s", *m.BaselineMedian, m.Unit)
+		words = fmt.Sprintf("  baseline %.2f %s", *m.BaselineMedian, m.Unit)
 	case m.never():
-		words = "  stock " + errNever.Error()
+		words = "  baseline " + errNever.Error()
 	}
 	if m.Ratio != nil {
 		words += fmt.Sprintf(", ratio %.1f", *m.Ratio)
