@@ -78,6 +78,9 @@ func (n *node) startPacemaker() {
 	if n.view == nil {
 		n.view = []*node{n}
 	}
+	for _, m := range n.peers() { // if corosync has kept running, no change of its members makes the others send their attributes
+		n.pcmk.attrs[m.name] = maps.Clone(m.pcmk.attrs[m.name])
+	}
 	n.w.ring.changed()
 	n.membership()
 }
