@@ -103,7 +103,8 @@ func (c *cloud) mend() {
 	}
 	var named func(*simVM) bool
 	for _, g := range c.vms {
-		awaitsDriver := g.terminated && c.hasDriver(g) // OpenNebula terminates no VM that is booting
+		// OpenNebula terminates no VM that is booting, and starts none that is shutting down.
+		awaitsDriver := (g.terminated || g.LCM == onedtest.LCMShutdownPoweroff) && c.hasDriver(g)
 		if c.isSettled(g) || awaitsDriver {
 			continue
 		}
