@@ -84,12 +84,20 @@ func (d *decider) answerStandaloneHost(r Request) (RequestState, string) {
 		return RequestFailed, f.Note
 	case f.State == FenceFailed && !f.MayPowerOff && d.hostThrottled(f) != "":
 		return d.cancelStandaloneFence(r, f, d.hostThrottled(f))
+	case d.hasReadInVain(f):
+		return d.cancelStandaloneFence(r, f, f.Note)
 	case f.attemptsExhausted():
 		d.propose(CloseFence{Fence: f.ID, Reason: fmt.Sprintf("given up after %d attempts: %s", f.Attempt, f.Note)})
 		return RequestFailed, f.Note
 	default:
 		return RequestOpen, f.Note
 	}
+}
+
+// hasReadInVain reports whether the fence of a standalone host has failed that may only read its BMC. Another attempt would delay
+// the front-end's next request, which may power the host off.
+func (d *decider) hasReadInVain(f Fence) bool {
+	return f.State == FenceFailed && !f.MayPowerOff && !d.s.wantedByOperator(f)
 }
 
 // cancelledByMaintenance reports whether maintenance mode cancels the fence of a standalone host. It does unless the
@@ -146,7 +154,7 @@ func (d *decider) updateHostFence(f Fence) {
 		d.propose(CloseFence{Fence: f.ID, Reason: "the host was removed from the cluster document"})
 		return
 	}
-	if !d.attemptIsDue(f) || f.attemptsExhausted() {
+	if !d.attemptIsDue(f) || f.attemptsExhausted() || d.hasReadInVain(f) {
 		return
 	}
 	executors := d.executors(f)

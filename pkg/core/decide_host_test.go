@@ -78,7 +78,7 @@ func TestAnswerAboutAStandaloneHostAfterTheOrder(t *testing.T) {
 		"all attempts have failed":         expect("failed: no response", frontEnd, ends(FenceFailed), inAttempt(maxNodeFenceAttempts)),
 		"it is on, above the limit":        expect("refused: kvm7 is not fenced: power-off limit", frontEnd, onlyReads, ends(FenceFailed), hostLimitReached),
 		"the BMC is read above the limit":  expect(stillOpen, frontEnd, onlyReads, hostLimitReached),
-		"it is on, and the limit is over":  expect("open: no response", frontEnd, onlyReads, ends(FenceFailed)),
+		"it is on, and the limit is over":  expect("refused: kvm7 is not fenced: no response", frontEnd, onlyReads, ends(FenceFailed)),
 		"the limit came after its attempt": expect("open: no response", frontEnd, ends(FenceFailed), hostLimitReached),
 	})
 }
@@ -110,6 +110,7 @@ func TestNextAttemptOnAStandaloneHost(t *testing.T) {
 	checkValues(t, func(x *situation) string { return x.proposed((*decider).updateFences) }, variants[string]{
 		"in progress":                  expect(""),
 		"failed":                       expect("AssignFence", failed, cephReportsOn("kvm7", Impact{})),
+		"it has only read the BMC":     expect("", failed, editFence(func(f *Fence) { f.MayPowerOff = false })),
 		"all attempts have failed":     expect("", failed, inAttempt(maxNodeFenceAttempts)),
 		"the last attempt is too late": expect("AssignFence", inAttempt(maxNodeFenceAttempts), elapse(2*slowBMCAttempt+time.Second), cephReportsOn("kvm7", Impact{})),
 		"its BMC may be slow":          expect("", inAttempt(maxNodeFenceAttempts), elapse(slowBMCAttempt)),

@@ -223,8 +223,13 @@ func TestEarlyRequestOfAFrontEndNeverPowersOff(t *testing.T) {
 	}
 	x = newSituation(t, aDayLater, withRow(TableHostGuards, "kvm7", Row{}), commit(hostFenceKVM7), leaderDecides, fenceIs(FenceFailed), elapse(time.Minute))
 	x.v.Hosts = map[NodeName]HostView{"kvm7": {Live: LiveDown, Silent: time.Minute}}
-	if f := x.after((*decider).updateFences).fence(); f.Attempt != 2 || f.MayPowerOff {
+	if f := x.after((*decider).updateFences).fence(); f.Attempt != 1 || f.MayPowerOff {
 		t.Errorf("the fence of a host is %+v", f)
+	}
+	editFence(func(f *Fence) { f.State = FenceRequested })(x) // its executor has never reported
+	elapse(2 * slowBMCAttempt)(x)
+	if f := x.after((*decider).updateFences).fence(); f.Attempt != 2 || f.MayPowerOff {
+		t.Errorf("after a timeout, the fence of a host is %+v", f)
 	}
 }
 
