@@ -64,6 +64,7 @@ type decider struct {
 	v        View
 	now      Time
 	commands []Command
+	blocked  []ServiceName // for which a rule of this round has found a reason
 }
 
 // propose adds a command and returns true if every member knows the command and Apply accepts it.
@@ -218,12 +219,22 @@ func (d *decider) updateService(name ServiceName) {
 
 // setBlocked commits the reason why a service can't be granted or kept. An empty reason clears it.
 func (d *decider) setBlocked(name ServiceName, reason string) {
+	if reason != "" {
+		d.blocked = append(d.blocked, name)
+	}
 	if reason != "" && !d.v.Settled {
 		return
 	}
 	reason = Truncate(reason, MaxText) // compare the text as it is stored
 	if d.s.Services[name].Blocked != reason {
 		d.propose(BlockService{Service: name, Reason: reason})
+	}
+}
+
+// unblock clears the reason unless a rule of this round has found one. Otherwise each round would clear it and commit it again.
+func (d *decider) unblock(name ServiceName) {
+	if !slices.Contains(d.blocked, name) {
+		d.setBlocked(name, "")
 	}
 }
 

@@ -82,6 +82,9 @@ func (d *decider) mayFenceLeaseless(svc Service, requested bool) bool {
 // what an operator can do.
 func (s *State) leaselessReason(svc Service) string {
 	why := fmt.Sprintf("%s does not know that maintenance mode is off, and may still run the service: ", svc.Grant.Node)
+	if s.Maintenance.On {
+		why = fmt.Sprintf("%s may still run the service, because nothing stops it in maintenance mode: ", svc.Grant.Node)
+	}
 	if !s.acceptsBMCAlone(svc) {
 		return why + fmt.Sprintf("make sure that it is off, then run `keepone fence confirm %s`; "+
 			"the fencing policy does not accept bmc-off alone", svc.Grant.Node)

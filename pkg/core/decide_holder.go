@@ -54,7 +54,7 @@ func (d *decider) directHolder(svc Service) {
 		return
 	}
 	if !d.s.isFenceTarget(g.BootID, Target{Service: svc.Name, Epoch: g.Epoch}) { // otherwise explainFence has the reason
-		d.setBlocked(svc.Name, "")
+		defer d.unblock(svc.Name)
 	}
 	switch {
 	case d.s.managed():

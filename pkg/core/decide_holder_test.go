@@ -156,3 +156,21 @@ func TestHolderFollowsPacemaker(t *testing.T) {
 		"a dead daemon with an old claim":   expect("OrderFence", elsewhere, sickDaemon("b"), stagedIn(PhaseRunning), claim("b", StageRunning)),
 	}, underPacemaker)
 }
+
+// The leader decides again after each commit, so a round that clears a reason and sets it again would never end.
+func TestReasonThatStillHoldsIsCommittedOnce(t *testing.T) {
+	elsewhere := func(x *situation) { claims(x.v, StageRunning, "c") }
+	withoutLease := func(x *situation) {
+		x.s.Maintenance.Accepted = map[NodeName]BootID{"b": "b1"}
+		x.s.Maintenance.LeaselessUntil = x.s.Now.Add(time.Hour)
+	}
+	x := newSituation(t, underPacemaker, inMaintenance, withoutLease, elsewhere, sickDaemon("b"), oneStopped)
+	direct := func(d *decider) { d.directHolder(d.s.Services["one"]) }
+	x = x.after(direct).after(direct)
+	if reason := x.one().Blocked; !strings.Contains(reason, "nothing stops it in maintenance mode") {
+		t.Fatalf("the reason is %q", reason)
+	}
+	if got := x.proposed(direct); got != "" {
+		t.Errorf("the next round proposes %s", got)
+	}
+}
