@@ -53,34 +53,33 @@ func measureBackup(ctx context.Context, c *harness.Cluster) (harness.Sample, err
 
 // fillLargeVolume replaces the volume by one of 10 GiB, and makes its first backup.
 func fillLargeVolume(ctx context.Context, c *harness.Cluster) error {
-	holder, err := replaceVolume(ctx, c, "10G", harness.FrontendTar)
+	holder, err := replaceVolume(ctx, c, keeponeOn(ctx, c, c.Node(1), "volume", "create", harness.Service, "--size", "10G", "--from", harness.FrontendTar))
 	if err != nil {
 		return err
 	}
 	return errors.Join(writeRandom(ctx, c, holder, benchData, 0), c.BackUp(ctx, c.Node(1), "contains a full backup", "--init"))
 }
 
-// replaceVolume replaces the volume by one from a tarball on the first node, and returns its holder.
-func replaceVolume(ctx context.Context, c *harness.Cluster, size, tarball string) (*lab.Node, error) {
+// replaceVolume stops the service, removes its image, and starts it again after create. It returns the holder.
+func replaceVolume(ctx context.Context, c *harness.Cluster, create func() error) (*lab.Node, error) {
 	ask := c.Node(1)
-	_, err := c.Keepone(ctx, ask, "service", "stop", harness.Service, "--yes")
-	if err == nil {
-		_, err = c.RBD(ctx, "rm", "--no-progress", harness.Image)
+	rbd := func(args ...string) func() error {
+		return func() error { _, err := c.RBD(ctx, append(args, "--no-progress", harness.Image)...); return err }
 	}
-	if err == nil {
-		_, err = c.Keepone(ctx, ask, "volume", "create", harness.Service, "--size", size, "--from", tarball)
-	}
-	if err == nil {
-		_, err = c.Keepone(ctx, ask, "service", "start", harness.Service)
-	}
-	if err == nil {
-		err = c.AwaitRunning(ctx, harness.TakeoverBound)
-	}
+	err := harness.InTurn(
+		keeponeOn(ctx, c, ask, "service", "stop", harness.Service, "--yes"), rbd("snap", "purge"), rbd("rm"), create,
+		keeponeOn(ctx, c, ask, "service", "start", harness.Service),
+		func() error { return c.AwaitRunning(ctx, harness.TakeoverBound) },
+	)
 	if err != nil {
 		return nil, err
 	}
 	holder, _, err := c.Holder(ctx, ask)
 	return holder, err
+}
+
+func keeponeOn(ctx context.Context, c *harness.Cluster, n *lab.Node, args ...string) func() error {
+	return func() error { return c.Says(ctx, n, args) }
 }
 
 // writeRandom writes to a file in the container.

@@ -65,8 +65,26 @@ func (size cloudSize) timeCommands(ctx context.Context, c *harness.Cluster) (har
 			return result, err
 		}
 	}
+	if result.Phases["assess"], err = timeAssess(ctx, c); err != nil {
+		return result, err
+	}
 	_, err = n.Exec(ctx, "rm", "/tmp/bundle.tgz")
 	return result, err
+}
+
+// timeAssess returns the seconds that `keepone assess` takes in the front-end.
+func timeAssess(ctx context.Context, c *harness.Cluster) (float64, error) {
+	estate, err := cloud.EstateOf(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	holder, err := estate.PrepareAssessment(ctx)
+	if err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	_, err = estate.Assess(ctx, holder)
+	return time.Since(began).Seconds(), err
 }
 
 // fill adds the hosts and VMs, and returns a node that is not the holder.

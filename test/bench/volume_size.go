@@ -28,17 +28,23 @@ func init() {
 type volumeSize int
 
 func (size volumeSize) measure(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
-	holder, err := size.fill(ctx, c)
-	if err != nil {
-		return harness.Sample{}, err
-	}
-	n := c.AnyUp(holder)
+	n := c.Node(1)
 	m := jobMeter{node: n, phases: map[string]float64{}}
-	err = harness.InTurn(
+	restore := keeponeOn(ctx, c, n, "volume", "restore", harness.Service, "--from", harness.BackupFolder)
+	err := harness.InTurn(
+		func() error { return size.fill(ctx, c, m) },
 		func() error { return m.timeExport(ctx, c) },
 		func() error {
 			return m.timeJob(ctx, "backup", func() error { return c.BackUp(ctx, n, "contains a full backup", "--init") })
 		},
+		func() error {
+			holder, err := replaceVolume(ctx, c, func() error { return m.timeJob(ctx, "restore", restore) })
+			if err == nil && holder == n { // the holder's own jobs would count too
+				err = keeponeOn(ctx, c, n, "switchover", harness.Service, "--yes")()
+			}
+			return err
+		},
+		func() error { return harness.Pass(ctx, time.Minute) }, // `leave` copies the files of the last minute twice
 	)
 	if err != nil {
 		return harness.Sample{}, err
@@ -50,11 +56,7 @@ func (size volumeSize) measure(ctx context.Context, c *harness.Cluster) (harness
 	}
 	defer client.Stop()
 	began := time.Now()
-	err = m.timeJob(ctx, "leave", func() error {
-		_, err := c.Keepone(ctx, n, "leave", harness.Service, "--yes", "--keep-hooks")
-		return err
-	})
-	if err != nil {
+	if err := m.timeJob(ctx, "leave", keeponeOn(ctx, c, n, "leave", harness.Service, "--yes", "--keep-hooks")); err != nil {
 		return harness.Sample{}, err
 	}
 	if _, err := client.AwaitAck(ctx, time.Now(), harness.TakeoverBound); err != nil {
@@ -68,22 +70,20 @@ func (size volumeSize) measure(ctx context.Context, c *harness.Cluster) (harness
 	return harness.Sample{Value: client.GapAround(began).Length().Seconds(), Phases: m.phases}, harness.NothingLost(verdict)
 }
 
-// fill replaces the volume by a large one with data, and returns its holder.
-func (size volumeSize) fill(ctx context.Context, c *harness.Cluster) (*lab.Node, error) {
+// fill replaces the volume by a large one with data.
+func (size volumeSize) fill(ctx context.Context, c *harness.Cluster, m jobMeter) error {
 	const tarball = lab.SharedFolder + "/large.tar"
 	const script = `cp "$0" "$1" && mkdir -p "$1.d/rootfs/root/small" && cd "$1.d" &&
 		head -c "$2"M /dev/urandom | split -b 10K -a 4 - rootfs/root/small/ &&
 		head -c "$3"M /dev/urandom | split -b 20M - rootfs/root/large- && tar -rf "$1" rootfs/root && rm -r "$1.d"`
 	small := int(size) / 5
 	if _, err := c.Node(1).Exec(ctx, "sh", "-c", script, harness.FrontendTar, tarball, strconv.Itoa(small), strconv.Itoa(int(size)-small)); err != nil {
-		return nil, err
+		return err
 	}
 	// `rbd export` also needs time for the empty part.
-	holder, err := replaceVolume(ctx, c, fmt.Sprint(size*3/2+200, "M"), tarball)
-	if err := errors.Join(err, os.Remove(c.Shared("large.tar"))); err != nil {
-		return nil, err
-	}
-	return holder, harness.Pass(ctx, time.Minute) // `leave` copies the files of the last minute twice
+	create := keeponeOn(ctx, c, m.node, "volume", "create", harness.Service, "--size", fmt.Sprint(size*3/2+200, "M"), "--from", tarball)
+	_, err := replaceVolume(ctx, c, func() error { return m.timeJob(ctx, "create", create) })
+	return errors.Join(err, os.Remove(c.Shared("large.tar")))
 }
 
 // jobMeter records how long commands take on a node, and the processor time of their work.
