@@ -94,10 +94,11 @@ func (d *decider) answerStandaloneHost(r Request) (RequestState, string) {
 	}
 }
 
-// hasReadInVain reports whether the fence of a standalone host has failed that may only read its BMC. Another attempt would delay
-// the front-end's next request, which may power the host off.
+// hasReadInVain reports whether the fence of a standalone host has failed that may only read its BMC, and the gate's wait is over.
+// Another attempt would delay the front-end's next request, which may power the host off.
 func (d *decider) hasReadInVain(f Fence) bool {
-	return f.State == FenceFailed && !f.MayPowerOff && !d.s.wantedByOperator(f)
+	onlyReads := !f.MayPowerOff && !d.s.wantedByOperator(f)
+	return f.State == FenceFailed && onlyReads && d.hostThrottled(f) == ""
 }
 
 // cancelledByMaintenance reports whether maintenance mode cancels the fence of a standalone host. It does unless the
