@@ -84,10 +84,11 @@ func (d *decider) answerStandaloneHost(r Request) (RequestState, string) {
 		return RequestFailed, f.Note
 	case f.State == FenceFailed && !f.MayPowerOff && d.hostThrottled(f) != "":
 		return d.cancelStandaloneFence(r, f, d.hostThrottled(f))
-	case d.hasReadInVain(f):
-		return d.cancelStandaloneFence(r, f, f.Note)
 	case f.attemptsExhausted():
 		d.propose(CloseFence{Fence: f.ID, Reason: fmt.Sprintf("given up after %d attempts: %s", f.Attempt, f.Note)})
+		return RequestFailed, f.Note
+	case d.hasReadInVain(f):
+		d.propose(CloseFence{Fence: f.ID, Reason: f.Note})
 		return RequestFailed, f.Note
 	default:
 		return RequestOpen, f.Note

@@ -78,7 +78,7 @@ func TestAnswerAboutAStandaloneHostAfterTheOrder(t *testing.T) {
 		"all attempts have failed":         expect("failed: no response", frontEnd, ends(FenceFailed), inAttempt(maxNodeFenceAttempts)),
 		"it is on, above the limit":        expect("refused: kvm7 is not fenced: power-off limit", frontEnd, onlyReads, ends(FenceFailed), hostLimitReached),
 		"the BMC is read above the limit":  expect(stillOpen, frontEnd, onlyReads, hostLimitReached),
-		"it is on, and the limit is over":  expect("refused: kvm7 is not fenced: no response", frontEnd, onlyReads, ends(FenceFailed)),
+		"it is on, and the limit is over":  expect("failed: no response", frontEnd, onlyReads, ends(FenceFailed)),
 		"the limit came after its attempt": expect("open: no response", frontEnd, ends(FenceFailed), hostLimitReached),
 	})
 }
