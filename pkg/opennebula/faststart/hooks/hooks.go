@@ -12,7 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/procfs"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
@@ -77,7 +76,7 @@ func (h Hold) isClosed() bool {
 
 // receivedFrom returns the most bytes that a process has read from one TCP connection with a client, or 0 if that is not known.
 func receivedFrom(client, pid int) uint64 {
-	ofClient, own := socketsOf(client), socketsOf(pid)
+	ofClient, own := procs.Descriptors(client), procs.Descriptors(pid)
 	if len(ofClient) == 0 || len(own) == 0 {
 		return 0
 	}
@@ -102,19 +101,9 @@ func socketName(s *netlink.InetDiagTCPInfoResp) string {
 	return fmt.Sprintf("socket:[%d]", s.InetDiagMsg.INode)
 }
 
-// socketsOf returns what the descriptors of a process refer to, or nothing if there is no such process.
-func socketsOf(pid int) []string {
-	p, err := procfs.NewProc(pid)
-	if err != nil {
-		return nil
-	}
-	targets, _ := p.FileDescriptorTargets()
-	return targets
-}
-
 // isIdle reports whether each thread of a process waits for an event.
 func isIdle(pid int) bool {
-	return !slices.ContainsFunc(procs.Threads(pid), func(thread procfs.ProcStat) bool { return thread.State != "S" })
+	return !slices.ContainsFunc(procs.Threads(pid), func(thread procs.Process) bool { return thread.State != "S" })
 }
 
 // AwaitRunning returns when the hook server has handled its events, and none of its hooks runs any more.
