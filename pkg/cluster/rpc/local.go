@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"unicode/utf8"
 	"bufio"
 	"context"
 	"encoding/json"
@@ -56,11 +57,15 @@ type Caller struct {
 }
 
 // userName matches the names that the history accepts from a client.
-var userName = regexp.MustCompile(`^[\pL\pN_.@\\$-]{1,64}$`)
+// A counted repetition of all letters would add 10 ms to the start of each program.
+var userName = regexp.MustCompile(`^[\pL\pN_.@\\$-]+$`)
+
+const maxUserName = 64 // characters
 
 // Name returns the caller's name for the history. For root it is that of the user behind sudo, which only root can claim.
 func (c Caller) Name() string {
-	if c.UID == 0 && userName.MatchString(c.sudoUser) {
+	isValid := userName.MatchString(c.sudoUser) && utf8.RuneCountInString(c.sudoUser) <= maxUserName
+	if c.UID == 0 && isValid {
 		return c.sudoUser
 	}
 	if u, err := user.LookupId(strconv.FormatUint(uint64(c.UID), 10)); err == nil {
