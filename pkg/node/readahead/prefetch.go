@@ -18,13 +18,17 @@ const (
 // what is left.
 var adviceSizes = []int64{1 << 20, 128 << 10}
 
-// prefetch starts reading the parts of the files into the page cache. It does not wait for the data.
-func prefetch(ctx context.Context, root int, files list) {
+// prefetch starts reading the parts of the files into the page cache, each at its turn. It does not wait for the data.
+func prefetch(ctx context.Context, root int, files list, pace *pacer) {
 	var next atomic.Int64
 	var reading sync.WaitGroup
 	for range readers {
 		reading.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(files)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+			for ctx.Err() == nil {
+				i := int(next.Add(1)) - 1
+				if i >= len(files) || pace.awaitTurn(ctx, i) != nil {
+					return
+				}
 				prefetchFile(ctx, root, files[i])
 			}
 		})

@@ -1,12 +1,13 @@
 // Package readahead shortens the start of a container whose files are not in the page cache, as after a failover. Programs
 // read their files one after the other, and each read waits for the storage. So each start records which parts of which
-// files it has used, and the next start reads them in parallel while the container boots.
+// files it has used, and the next start reads them in parallel, shortly before the container needs them.
 //
 // It only fills the page cache. A list that is missing, outdated or damaged costs time and nothing else.
 //
 //	readahead.go  one start
 //	list.go       the stored list
 //	prefetch.go   reads the files of a list
+//	pace.go       keeps that reading a little ahead of the container
 //	record.go     finds out which files the container uses
 package readahead
 
@@ -45,20 +46,23 @@ func (s Start) Run(ctx context.Context) error {
 	}
 	defer func() { _ = unix.Close(root) }()
 	path := filepath.Join(s.Volume, ListName)
-	recording, recordErr := startRecording(s.Volume)
-
 	last, loadErr := load(path)
 	if errors.Is(loadErr, fs.ErrNotExist) {
 		loadErr = nil
 	}
-	var prefetching sync.WaitGroup
-	defer prefetching.Wait()
-	prefetching.Go(func() { prefetch(ctx, root, last) })
-
-	if recordErr != nil {
-		return errors.Join(loadErr, recordErr)
+	pace := newPacer(last, usualLead)
+	recording, err := startRecording(s.Volume, pace.opened)
+	if err != nil {
+		prefetch(ctx, root, last, newPacer(last, len(last))) // the container's position is not known
+		return errors.Join(loadErr, err)
 	}
 	defer recording.stop()
+
+	ctx, cancel := context.WithCancel(ctx)
+	var prefetching sync.WaitGroup
+	defer prefetching.Wait()
+	defer cancel()
+	prefetching.Go(func() { prefetch(ctx, root, last, pace) })
 	return errors.Join(loadErr, s.saveAtCheckpoints(ctx, recording, root, path, last))
 }
 

@@ -1,6 +1,9 @@
 package readahead
 
 import (
+	"testing/synctest"
+	"sync/atomic"
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -95,4 +98,34 @@ func TestCachedParts(t *testing.T) {
 	if got := cachedParts(t.Context(), openRoot(t, rootfs), opened); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+}
+
+func TestReadingFollowsTheContainer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pace := newPacer(list{{Path: "/0"}, {Path: "/1"}, {Path: "/2"}, {Path: "/3"}, {Path: "/4"}, {Path: "/5"}}, 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var read atomic.Int64
+		go func() {
+			for i := 0; pace.awaitTurn(ctx, i) == nil; i++ {
+				read.Add(1)
+			}
+		}()
+		for _, step := range []struct {
+			opened string
+			read   int64
+		}{
+			{"/0", 2},
+			{"/not listed", 2},
+			{"/2", 4}, // the container has skipped a file
+			{"/1", 4},
+			{"/4", 6},
+		} {
+			pace.opened(step.opened)
+			synctest.Wait()
+			if read.Load() != step.read {
+				t.Errorf("after %s: %d files were read, want %d", step.opened, read.Load(), step.read)
+			}
+		}
+	})
 }

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// collectEvery is the pause between two readings of the kernel's events. The kernel merges repeated events meanwhile, and
-	// the start has the processors for itself.
-	collectEvery = 200 * time.Millisecond
+	// collectEvery is the pause between two readings of the kernel's events. The kernel merges repeated events meanwhile.
+	// A container opens fewer than usualLead new files in this time.
+	collectEvery = 25 * time.Millisecond
 	// eventsAtOnce limits the open descriptors, because each event has one.
 	eventsAtOnce = 256
 	// maxFileSize is how much of one file is recorded. The rest of a large database is not what a start waits for.
@@ -28,7 +28,8 @@ var unread = []string{"/var/log/", "/tmp/", "/var/tmp/"}
 
 // recorder collects the files that other processes open on one file system.
 type recorder struct {
-	events int // a descriptor of fanotify
+	events int               // a descriptor of fanotify
+	onOpen func(path string) // is called when a file is opened for the first time
 	quit   chan struct{}
 	done   sync.WaitGroup
 
@@ -42,7 +43,7 @@ type openedFile struct {
 	inode uint64
 }
 
-func startRecording(mount string) (*recorder, error) {
+func startRecording(mount string, onOpen func(path string)) (*recorder, error) {
 	const flags = unix.FAN_CLASS_NOTIF | unix.FAN_CLOEXEC | unix.FAN_NONBLOCK
 	events, err := unix.FanotifyInit(flags, unix.O_RDONLY|unix.O_NOATIME|unix.O_NONBLOCK|unix.O_CLOEXEC|unix.O_LARGEFILE)
 	if err != nil {
@@ -52,7 +53,7 @@ func startRecording(mount string) (*recorder, error) {
 		_ = unix.Close(events)
 		return nil, fmt.Errorf("record the files of a start: watch %s: %w", mount, err)
 	}
-	r := &recorder{events: events, quit: make(chan struct{}), seen: map[uint64]bool{}}
+	r := &recorder{events: events, onOpen: onOpen, quit: make(chan struct{}), seen: map[uint64]bool{}}
 	r.done.Go(func() {
 		for {
 			select {
@@ -116,6 +117,7 @@ func (r *recorder) note(fd int) {
 	isUnread := slices.ContainsFunc(unread, func(dir string) bool { return strings.HasPrefix(path, dir) })
 	if err == nil && !isUnread {
 		r.opened = append(r.opened, openedFile{path: path, inode: status.Ino})
+		r.onOpen(path)
 	}
 }
 
