@@ -45,7 +45,7 @@ func runForDrivers(ctx context.Context, records driver.Records, args []string, i
 		server := func() int { return procs.Read().HookServer() }
 		return hooks.Hold{Driver: pid, Input: in, Server: server, Limits: hooks.DefaultLimits}.Await(ctx)
 	}
-	d := driver.Driver{Name: driver.Name(args[2:]), PID: pid, Input: in, Records: records, Limits: driver.DefaultLimits}
+	d := driver.Driver{Name: driver.Name(args[2:]), PID: pid, Input: in, Records: records, Start: driver.OnedStart, Limits: driver.DefaultLimits}
 	if args[0] == "watch-driver" {
 		return d.Watch(ctx)
 	}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"io"
+	"runtime"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -22,6 +24,10 @@ const (
 	stopLimit = time.Minute
 	// hookLimit is how long a planned stop waits for hooks that still run. The API is away meanwhile.
 	hookLimit = 5 * time.Second
+	// firstRequests is how long oned needs for the clients that have waited for its start.
+	firstRequests = 200 * time.Millisecond
+	// With fewProcessors, drivers that load would delay oned's start. With more, the drivers gain the time of that start.
+	fewProcessors = 4
 )
 
 var commandsOfUnits = map[string]func(context.Context, io.Writer) error{"wake-oned": wakeOned, "stop-oned": stopOned, "finish-hooks": finishHooks}
@@ -29,6 +35,13 @@ var commandsOfUnits = map[string]func(context.Context, io.Writer) error{"wake-on
 func wakeOned(ctx context.Context, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
+	if runtime.GOMAXPROCS(0) <= fewProcessors {
+		if release, err := driver.OnedStart.Hold(); err != nil {
+			fmt.Fprintln(out, err)
+		} else {
+			defer release()
+		}
+	}
 	oned := procs.Read().Oned()
 	for ; oned == 0; oned = procs.Read().Oned() {
 		if err := clock.Pause(ctx, 30*time.Millisecond); err != nil {
@@ -38,8 +51,11 @@ func wakeOned(ctx context.Context, out io.Writer) error {
 	if err := sleeps.ShortenStart(ctx, oned); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(out, "ended the sleep in the start of oned")
-	return err
+	fmt.Fprintln(out, "ended the sleep in the start of oned")
+	if err := sleeps.AwaitStart(ctx, oned); err != nil {
+		return err
+	}
+	return clock.Pause(ctx, firstRequests)
 }
 
 func stopOned(ctx context.Context, _ io.Writer) error {

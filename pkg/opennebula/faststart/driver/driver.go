@@ -13,8 +13,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -33,19 +31,21 @@ type Limits struct {
 	Load    time.Duration // until the driver reads it
 	Survive time.Duration // for which the driver must run after that
 	Retry   time.Duration // pause before a driver that has failed is started again
+	Hold    time.Duration // for which a driver waits for the StartLock
 	Defer   time.Duration // for which a driver that is rarely used waits for its first request, before it loads anyway
 }
 
 // DefaultLimits are those in a container. oned itself gives a driver 10 s, but here all of them
 // share the processors. Retry must be below these 10 s. Without it oned restarts a broken driver
 // as fast as it fails.
-var DefaultLimits = Limits{Request: time.Second, Load: time.Minute, Survive: time.Second, Retry: 5 * time.Second, Defer: 10 * time.Second}
+var DefaultLimits = Limits{Request: time.Second, Load: time.Minute, Survive: time.Second, Retry: 5 * time.Second, Hold: 2 * time.Second, Defer: 10 * time.Second}
 
 // SettleLimit is the time after which each driver is ready or has failed, by DefaultLimits.
 const SettleLimit = 70 * time.Second
 
 const (
 	pollInterval  = 20 * time.Millisecond
+	turnInterval  = 40 * time.Millisecond
 	lookEveryLate = time.Second // after Limits.Load
 )
 
@@ -58,6 +58,7 @@ type Driver struct {
 	PID     int      // of its process
 	Input   *os.File // its standard input. Nothing is read from it
 	Records Records
+	Start   StartLock
 	Limits  Limits
 }
 
@@ -87,36 +88,6 @@ func (d Driver) Answer(ctx context.Context, oned io.Writer, watch func() error) 
 		return fmt.Errorf("respond to oned: %w", err)
 	}
 	return nil
-}
-
-// AwaitTurn returns when the driver should load. The restart of VMs after a failover needs the processors, so a driver that
-// it does not use waits until oned has sent it a request, or for Limits.Defer.
-func (d Driver) AwaitTurn(ctx context.Context) error {
-	if !isRarelyUsed(d.Name) {
-		return nil
-	}
-	for began := time.Now(); time.Since(began) < d.Limits.Defer; {
-		n, err := d.unread()
-		if err != nil || n > len(request) {
-			return err
-		}
-		if err := clock.Pause(ctx, pollInterval); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// isRarelyUsed reports whether a driver is that of the marketplaces, of external address management, or of hosts without KVM.
-func isRarelyUsed(name string) bool {
-	words := strings.Fields(name)
-	switch words[0] {
-	case "one_market", "one_ipam":
-		return true
-	case "one_vmm_exec", "one_im_ssh":
-		return slices.Contains(words, "lxc") || slices.Contains(words, "qemu")
-	}
-	return false
 }
 
 // Watch records whether the driver gets ready. It returns when the driver is ready or has exited.

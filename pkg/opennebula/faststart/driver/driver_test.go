@@ -35,7 +35,8 @@ func start(t *testing.T, records Records, script string) *started {
 	}
 	t.Cleanup(func() { _ = errors.Join(cmd.Wait(), input.Close(), oned.Close(), fromTest.Close(), test.Close()) })
 	limits := Limits{Request: time.Minute, Load: time.Hour, Survive: 10 * time.Millisecond}
-	return &started{Driver{"one_tm -t 15", cmd.Process.Pid, input, records, limits}, oned, test, make(chan error, 1)}
+	d := Driver{Name: "one_tm -t 15", PID: cmd.Process.Pid, Input: input, Records: records, Limits: limits}
+	return &started{d, oned, test, make(chan error, 1)}
 }
 
 func say(t *testing.T, to *os.File, text string) {

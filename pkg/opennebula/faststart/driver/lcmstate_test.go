@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"context"
 	"errors"
 	"html"
 	"io"
@@ -11,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 func response(success, text string) string {
@@ -77,34 +75,4 @@ func TestLocalSession(t *testing.T) {
 	delete(env, "ONE_XMLRPC")
 	write("one_endpoint", "http://elsewhere:2633/RPC2")
 	want("", ErrOtherEndpoint)
-}
-
-func TestRarelyUsedDriversLoadLater(t *testing.T) {
-	for name, c := range map[string]struct {
-		input string
-		delay time.Duration
-		waits bool
-	}{
-		"one_tm -t 15 -d ceph":            {request, time.Hour, false},
-		"one_vmm_exec -t 15 -r 0 kvm -p":  {request, time.Hour, false},
-		"one_im_ssh -r 3 -t 15 -w 90 kvm": {request, time.Hour, false},
-		"one_vmm_exec -t 15 -r 0 lxc":     {request, time.Hour, true},
-		"one_market -t 15":                {request, time.Hour, true},
-		"one_ipam -t 1":                   {request + "GET_ADDRESS 1 -\n", time.Hour, false},
-		"one_im_ssh -r 3 lxc":             {request, time.Millisecond, false},
-	} {
-		s := start(t, Records(t.TempDir()), "true")
-		s.Name = name
-		s.Limits.Defer = c.delay
-		say(t, s.oned, c.input)
-		patience := time.Minute
-		if c.waits {
-			patience = 5 * pollInterval
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		if err := s.AwaitTurn(ctx); (err != nil) != c.waits {
-			t.Errorf("%s: %v", name, err)
-		}
-		cancel()
-	}
 }

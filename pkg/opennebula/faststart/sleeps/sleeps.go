@@ -48,6 +48,20 @@ func ShortenStart(ctx context.Context, oned int) error {
 	}
 }
 
+// AwaitStart returns when oned has finished its start.
+func AwaitStart(ctx context.Context, oned int) error {
+	main := thread{pid: oned, tid: oned}
+	for {
+		call, err := main.call()
+		if err != nil || call.awaitsSignal() {
+			return err
+		}
+		if err := clock.Pause(ctx, pollInterval); err != nil {
+			return fmt.Errorf("wait for the start of oned: %w", err)
+		}
+	}
+}
+
 // Stop tells oned to stop, and returns when it has exited. A driver that is busy keeps the time that oned gives it.
 func Stop(ctx context.Context, oned int) error {
 	// oned never waits for a driver that it has replaced, so those are no news.

@@ -70,6 +70,17 @@ func TestStartWithoutTheSleep(t *testing.T) {
 	}
 }
 
+func TestStartEndsWhenOnedAwaitsASignal(t *testing.T) {
+	t.Parallel()
+	pid, _ := startOned(t, `start_thread(); say(); libc.usleep(200000); signal.sigwait([signal.SIGTERM])`)
+	if err := AwaitStart(t.Context(), pid); err != nil {
+		t.Fatal(err)
+	}
+	if call, err := (thread{pid, pid}).call(); err != nil || !call.awaitsSignal() {
+		t.Errorf("it is in %+v, %v", call, err)
+	}
+}
+
 // The signal would kill a process without a handler.
 func TestProcessWithoutAHandlerSleepsOn(t *testing.T) {
 	t.Parallel()
