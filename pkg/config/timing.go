@@ -21,7 +21,7 @@ func timingSettings(t *core.Timing) settingTable {
 			key: "suspect", example: `"2s"`,
 			field: durationField{to: &t.Suspect, byDefault: time.Second},
 			about: "Silence after which a node is suspect, and its BMC and storage clients are queried. " +
-				"The BMC is first queried after two missed heartbeats. At least 3 × `heartbeat`",
+				"The BMC is first queried shortly before the second missed heartbeat. At least 3 × `heartbeat`",
 			commented: true,
 			effect:    EffectAtOnce,
 		},

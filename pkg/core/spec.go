@@ -109,7 +109,7 @@ type Timing struct {
 // remain. An election takes less, see pkg/config.
 func (t Timing) AckInterval() time.Duration { return t.Lease / 6 }
 
-// Late returns the silence after which the leader may read a node's BMC: two heartbeats were missed
+// Late returns the silence after which a reading of "off" counts: two heartbeats were missed
 // on every link. Nothing else follows from such a short silence.
 func (t Timing) Late() time.Duration { return min(2*t.Heartbeat+t.Heartbeat/4, t.Suspect) }
 

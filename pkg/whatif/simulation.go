@@ -134,7 +134,7 @@ func (w *simulation) updateView() {
 	}
 }
 
-// firstReading returns the silence after which the leader reads the lost node's BMC, see
+// firstReading returns the silence by which the leader has begun to read the lost node's BMC, see
 // observe.Late.
 func (w *simulation) firstReading() time.Duration {
 	if r := w.view.Nodes[w.view.Self].Report; r != nil && r.BMCIdentities[w.loss.Node].Verified {

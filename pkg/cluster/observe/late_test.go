@@ -15,7 +15,7 @@ func meet(o *Observer, at boottime.Time, is core.Identity) {
 	o.Reported("a", at, core.Report{BootID: "a1", BMCIdentities: map[core.NodeName]core.Identity{"b": is}})
 }
 
-// TestLate: a node is late after two missed heartbeats, until it is suspect. Its BMC is read that
+// TestLate: a node's BMC is read from shortly before its second missed heartbeat, until it is suspect. It is read that
 // early only if it is known to be the node's own (I3).
 func TestLate(t *testing.T) {
 	for _, tt := range []struct {
@@ -25,8 +25,8 @@ func TestLate(t *testing.T) {
 		at    boottime.Time
 		want  bool
 	}{
-		{"one heartbeat missed", 1000 * ms, core.Identity{Verified: true}, 1449 * ms, false},
-		{"two missed", 1000 * ms, core.Identity{Verified: true}, 1450 * ms, true},
+		{"one heartbeat missed", 1000 * ms, core.Identity{Verified: true}, 1349 * ms, false},
+		{"the second one is almost due", 1000 * ms, core.Identity{Verified: true}, 1350 * ms, true},
 		{"not yet suspect", 1000 * ms, core.Identity{Verified: true}, 1999 * ms, true},
 		{"suspect", 1000 * ms, core.Identity{Verified: true}, 2000 * ms, false},
 		{"never heard", 0, core.Identity{Verified: true}, 1450 * ms, false},
@@ -51,6 +51,19 @@ func TestLate(t *testing.T) {
 	beat(o, 1000*ms, 0, "b1", 1, 0)
 	if got := o.Late(state(), 1500*ms); len(got) != 0 {
 		t.Errorf("no BMC was met, and %v is late", got)
+	}
+}
+
+// I3: a BMC that wrongly reports off does not end a grant after a single lost heartbeat.
+func TestOffCountsOnlyAfterTwoMissedHeartbeats(t *testing.T) {
+	o, _ := listening()
+	beat(o, 1000*ms, 0, "b1", 1, 0)
+	o.ReadOff("b", 1350*ms, core.Proof{Kind: core.ProofBMCOff, BootID: "b1"})
+	if v := b(o, 1449*ms); v.Live != core.LiveOnline || v.OffProof != nil {
+		t.Errorf("one heartbeat was missed: %+v", v)
+	}
+	if v := b(o, 1450*ms); v.Live != core.LiveSuspect || v.OffProof == nil {
+		t.Errorf("two were missed: %+v", v)
 	}
 }
 
@@ -88,7 +101,10 @@ func TestOverdueWakes(t *testing.T) {
 			t.Fatalf("at %d ms: %d calls, want %d", at/ms, *news, want)
 		}
 	}
-	if got := untilLateOrSuspect(timing, 260*time.Millisecond); got != 190*time.Millisecond {
+	if got := untilLateOrSuspect(timing, 260*time.Millisecond); got != 90*time.Millisecond {
+		t.Errorf("looks after %s, want when its BMC is read", got)
+	}
+	if got := untilLateOrSuspect(timing, 360*time.Millisecond); got != 90*time.Millisecond {
 		t.Errorf("looks after %s, want when it is late", got)
 	}
 	if got := untilLateOrSuspect(timing, 500*time.Millisecond); got != 500*time.Millisecond {

@@ -28,11 +28,20 @@ const (
 // overdueAfter returns the silence after which a node's next heartbeat is overdue.
 func overdueAfter(t core.Timing) time.Duration { return t.Heartbeat + t.Heartbeat/4 }
 
-// untilLateOrSuspect returns how long the leader may wait for a node that is online: until it is suspect,
-// or late if a heartbeat is overdue already. An overdue heartbeat wakes the leader, see noteOverdue.
+// readAfter returns the silence after which the leader begins to read a node's BMC. A proof of off takes two readings, and is
+// then complete at about the time at which it counts, which is Timing.Late.
+func readAfter(t core.Timing) time.Duration { return t.Late() - t.Heartbeat/2 }
+
+// untilLateOrSuspect returns how long the leader may wait for a node that is online: until it is suspect. If a heartbeat is
+// overdue already, it is until the BMC is read, and then until the node is late. An overdue heartbeat wakes the leader, see
+// noteOverdue.
 func untilLateOrSuspect(t core.Timing, silent time.Duration) time.Duration {
-	if silent > overdueAfter(t) && silent < t.Late() {
-		return t.Late() - silent
+	if silent > overdueAfter(t) {
+		for _, next := range []time.Duration{readAfter(t), t.Late()} {
+			if silent < next {
+				return next - silent
+			}
+		}
 	}
 	return t.Suspect - silent
 }

@@ -159,7 +159,7 @@ func livenessOf(heard bool, silent time.Duration, t core.Timing) core.Liveness {
 	return core.LiveOnline
 }
 
-// Late returns the online nodes whose heartbeats are late, with their boot. It includes only nodes whose BMC this node
+// Late returns the online nodes whose BMCs should be read, with their boot. It includes only nodes whose BMC this node
 // has identified while the node was up. The BMC of another machine could otherwise end a healthy node's grant after
 // the first lost packets.
 func (o *Observer) Late(state core.State, now boottime.Time) map[core.NodeName]core.BootID {
@@ -175,7 +175,7 @@ func (o *Observer) Late(state core.State, now boottime.Time) map[core.NodeName]c
 		if s == nil || name == o.self || !self.report.BMCIdentities[name].Verified {
 			continue
 		}
-		if live, silent, _ := o.liveness(s, now, t); live == core.LiveOnline && silent >= t.Late() {
+		if live, silent, _ := o.liveness(s, now, t); live == core.LiveOnline && silent >= readAfter(t) {
 			if found == nil {
 				found = map[core.NodeName]core.BootID{}
 			}
