@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"unicode/utf8"
 	"bufio"
 	"context"
 	"encoding/json"
@@ -18,6 +17,7 @@ import (
 	"sync"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
