@@ -157,6 +157,31 @@ func TestOffWhileLateMovesTheService(t *testing.T) {
 	})
 }
 
+// TestBMCThatNoticesTheLossLate: the first reading still reports on. The service gets its next grant before the suspect limit.
+func TestBMCThatNoticesTheLossLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLateCluster(t, &bmcOfB{takes: 10 * time.Millisecond})
+		end := c.lead()
+		for range 20 {
+			c.hear("a", "b", "c")
+			time.Sleep(200 * time.Millisecond)
+		}
+		for range 2 {
+			c.hear("a", "c")
+			time.Sleep(200 * time.Millisecond)
+		}
+		c.bmc.mu.Lock()
+		c.bmc.off = true
+		c.bmc.mu.Unlock()
+		c.hear("a", "c")
+		time.Sleep(300 * time.Millisecond)
+		end() // b has been silent for 900 ms
+		if g := c.State().Services["one"].Grant; g == nil || g.Node == "b" {
+			t.Errorf("the grant is %+v; %+v", g, c.State().Nodes["b"])
+		}
+	})
+}
+
 // TestPauseOfLateReadings: the pause between two readings doubles up to a minute, and starts again
 // after a calm time.
 func TestPauseOfLateReadings(t *testing.T) {
