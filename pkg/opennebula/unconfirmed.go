@@ -2,6 +2,7 @@ package opennebula
 
 import (
 	"fmt"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"maps"
 	"slices"
 	"time"
@@ -95,10 +96,32 @@ func rollbackProblems(snapshot api.Snapshot, list *status.Problems) {
 		if !service.TurnedBack.Pending() || !runsAsBefore || !hasEnded {
 			continue
 		}
+		text := fmt.Sprintf("a %s was started but not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause)
+		if lost := machinesDownSince(snapshot, service.TurnedBack.At); len(lost) > 0 {
+			text += fmt.Sprintf(". Since then the VMs of %s have gone down", phrase.Enumerate(lost, "and"))
+		}
 		list.Add(status.Finding{
 			Kind: KindRollbackNotDone, Subject: status.AboutService(name),
-			Title: status.Fact("a %s was started but not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
+			Title: status.Fact("%s", text),
 			Steps: []string{fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name)},
 		})
 	}
+}
+
+// machinesDownSince returns the nodes and hosts that were proven off, or have booted, after a time. While restarts are
+// suspended, no row of Losses lists their VMs.
+func machinesDownSince(snapshot api.Snapshot, since core.Time) []string {
+	state := &snapshot.State
+	var names []string
+	for _, machine := range state.Spec.Machines() {
+		guard, hasGuard := Guards.Get(state, string(machine.Name))
+		heard := snapshot.Facts.View.Hosts[machine.Name].BootID
+		isBootStored := guard.Value.Booted != 0 && guard.At > since
+		isBootNew := hasGuard && heard != "" && heard != guard.Value.Boot // a suspended restart does not store it
+		wentDown := isBootStored || isBootNew || state.Machines[machine.Name].LastDown() > since
+		if wentDown && !machine.Witness {
+			names = append(names, string(machine.Name))
+		}
+	}
+	return names
 }

@@ -1,6 +1,8 @@
 package opennebula
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,5 +44,22 @@ func TestStatusNamesARollbackThatWasNotCarriedOut(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %d problems, expected %d", name, got, c.want)
 		}
+	}
+}
+
+func TestStatusNamesTheHostsThatWereLostAfterAnUnfinishedRollback(t *testing.T) {
+	const announced, now = core.Time(time.Hour), core.Time(2 * time.Hour)
+	state := core.State{
+		Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one"}}, Nodes: []core.NodeSpec{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}}},
+		Services: map[core.ServiceName]core.Service{"one": {
+			Name: "one", Grant: &core.Grant{Epoch: 3, Phase: core.PhaseRunning},
+			TurnedBack: core.TurnedBack{Cause: core.TurnRollback, At: announced, Epoch: 3},
+		}},
+		Machines: map[core.NodeName]core.Machine{"n1": {Booted: announced - 1}, "n2": {Booted: announced + 1}, "n3": {Proof: core.Proof{At: now}}},
+	}
+	problems := status.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Now: now}}, []status.Feature{Status}).Problems
+	namesThem := func(p status.Problem) bool { return strings.Contains(p.Text, "the VMs of n2 and n3 have gone down") }
+	if !slices.ContainsFunc(problems, namesThem) {
+		t.Errorf("the problems are %+v", problems)
 	}
 }

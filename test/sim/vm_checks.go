@@ -290,9 +290,14 @@ func (c *cloud) namedInStatus() func(*simVM) bool {
 	status := c.w.status()
 	var words []string
 	var listed []int
+	var afterAnnouncement []string // keepone does not read the database after that, so it can name only the hosts
 	hasRepairs := false
 	for _, p := range status.Problems {
-		words = append(words, strings.FieldsFunc(p.Text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })...)
+		ofProblem := strings.FieldsFunc(p.Text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+		words = append(words, ofProblem...)
+		if p.Kind == opennebula.KindRollbackNotDone {
+			afterAnnouncement = ofProblem
+		}
 		hasRepairs = hasRepairs || p.Kind == opennebula.KindRepair
 	}
 	waits := c.stoppedByKeepone().Waits
@@ -308,7 +313,10 @@ func (c *cloud) namedInStatus() func(*simVM) bool {
 		}
 	}
 	return func(g *simVM) bool {
-		return slices.Contains(words, g.Name()) || slices.Contains(listed, g.ID) || (hasRepairs && g.byHand == afterRollback)
+		if g.byHand == afterRollback && (hasRepairs || slices.Contains(afterAnnouncement, string(c.hostOf(g).n.name))) {
+			return true
+		}
+		return slices.Contains(words, g.Name()) || slices.Contains(listed, g.ID)
 	}
 }
 
