@@ -35,12 +35,14 @@ func (c vmCase) ranBeforeReboot() bool {
 func (c vmCase) lostTrack() []Finding {
 	switch {
 	case c.ranBeforeReboot():
-		return ifAbsent(c.orderUnlessElsewhere(orders[c.state.HostUp], "it ran until its host rebooted"))
+		return ifAbsent(c.startAfterReboot())
 	case c.host.lost(), !c.host.f.settled(c.host.f.Started): // the host has a finding of its own
 		return nil
 	}
-	return ifAbsent(c.operator("OpenNebula has lost track of it, and its host does not run it. Start it if it is meant to run", OrderResume))
+	return ifAbsent(c.operator(reasonLostTrack, OrderResume))
 }
+
+const reasonLostTrack = "OpenNebula has lost track of it, and its host does not run it. Start it if it is meant to run"
 
 // unfinishedShutdown returns the findings for a VM that is being shut down. OpenNebula does not record when that began.
 func (c vmCase) unfinishedShutdown() []Finding {
@@ -147,6 +149,11 @@ func (c vmCase) afterReboot() []Finding {
 	case c.host.State != oned.HostMonitored:
 		return c.wait("it ran until its host rebooted. OpenNebula does not monitor the host yet")
 	}
+	return c.startAfterReboot()
+}
+
+// startAfterReboot returns the order for a VM that has stopped with its host, according to OpenNebula's history.
+func (c vmCase) startAfterReboot() []Finding {
 	found := c.orderUnlessElsewhere(orders[c.state.HostUp], "it ran until its host rebooted")
 	for i := range found {
 		found[i].isForReboot = true

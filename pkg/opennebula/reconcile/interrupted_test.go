@@ -183,6 +183,7 @@ func TestLeaveToRestart(t *testing.T) {
 			opennebula.Loss{Down: booted, Remaining: opennebula.Remaining{VMs: []int{12}, Waits: waits(opennebula.ForOperator)}},
 			together(), "operator onevm recover --retry 12: the operation failed when its host was lost, and the host is back. `onevm show` shows the error, in the status",
 		},
+		"it has run since the reboot": {oned.LCMUnknown, opennebula.Loss{Down: booted}, together(), "operator onevm resume 12: OpenNebula has lost track"},
 		"it was being shut down":      {oned.LCMUnknown, opennebula.Loss{Down: booted, Left: []int{12}}, together(), ""},
 		"that was in an earlier loss": {oned.LCMUnknown, opennebula.Loss{Down: booted - 1, Left: []int{12}}, together(), own},
 		"the restart shuts it down":   {lcmShutdown, opennebula.Loss{Down: booted, Open: true, Left: []int{12}}, together(), "operator onevm recover --success 12"},

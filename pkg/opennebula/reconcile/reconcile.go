@@ -73,7 +73,7 @@ type Finding struct {
 	isVerified bool
 	// leavesHost means that the order returns a VM from the target of a migration to its source.
 	leavesHost bool
-	// isForReboot means that the order starts a VM in POWEROFF because its host has rebooted.
+	// isForReboot means that the order starts a VM in POWEROFF or UNKNOWN because its host has rebooted.
 	isForReboot bool
 	// StalledMove has to be stopped before the VM can get an order.
 	StalledMove *StalledMove

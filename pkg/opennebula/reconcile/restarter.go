@@ -62,16 +62,24 @@ func leaveCrashed(crashed opennebula.Crashed, found []Finding) []Finding {
 	return found
 }
 
-// withoutResumesAfterLoss drops the findings that would start a VM in POWEROFF because its host has rebooted, if the restart has
+// withoutResumesAfterLoss drops the orders that would start a VM because its host has rebooted, if the restart has
 // seen that boot and does not want the VM. Its guest has shut down later. OpenNebula's history does not show that it has run
-// again, because a start from UNKNOWN adds no record.
+// again, because a start from UNKNOWN adds no record. A VM in UNKNOWN is left to an operator.
 func (f Facts) withoutResumesAfterLoss(machine core.NodeName, loss opennebula.Loss, found []Finding) []Finding {
 	if loss.Down == 0 || loss.Down < f.State.Machines[machine].LastDown() {
 		return found
 	}
-	return slices.DeleteFunc(found, func(one Finding) bool {
-		return one.isForReboot && one.Node == machine && !slices.Contains(loss.DownVMs(), one.VM)
-	})
+	var kept []Finding
+	for _, one := range found {
+		hasRunSince := one.isForReboot && one.Node == machine && !slices.Contains(loss.DownVMs(), one.VM)
+		switch {
+		case !hasRunSince:
+			kept = append(kept, one)
+		case one.ifAbsent:
+			kept = append(kept, one.blocked(opennebula.NeedsOperator, reasonLostTrack, one.Command))
+		}
+	}
+	return kept
 }
 
 // withoutStartsOfLeft drops the findings that would start a VM which was being shut down when its host was lost.
