@@ -68,7 +68,7 @@ func inOwnLab(ctx context.Context, host *lab.Host, command string, b benchCase, 
 	result := filepath.Join(work, "result.json")
 	args := []string{b.name, strconv.Itoa(runs), result}
 	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: command, Args: args, Work: work, Keep: true}); err != nil {
-		return nil, harness.KeepLogs(host, "demo", work, err)
+		return nil, harness.KeepLogs(host, command+"-"+b.name, work, err)
 	}
 	text, err := os.ReadFile(result)
 	if err != nil {

@@ -122,17 +122,17 @@ func moveWithHooks(ctx context.Context, c *harness.Cluster) (harness.Sample, err
 
 // loseWithGuests cuts the power of a holder with VMs.
 func loseWithGuests(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
-	holder, err := restingHolder(ctx, c)
+	s, err := cloud.EstateOf(ctx, c) // it expects to run the first setup
 	if err != nil {
 		return harness.Sample{}, err
 	}
-	s, err := cloud.EstateOf(ctx, c)
+	holder, err := restingHolder(ctx, c)
 	if err != nil {
 		return harness.Sample{}, err
 	}
 	var ids []int
 	for range worstVMs { // one at a time, because the nodes share two cores
-		one, err := s.Create(ctx, holder, "CPU = 0.01")
+		one, err := s.Create(ctx, holder, "CPU = 0.05") // libvirt refuses 0.01, which OpenNebula turns into one share
 		if err != nil {
 			return harness.Sample{}, err
 		}
