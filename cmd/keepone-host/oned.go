@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"io"
 	"runtime"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/hooks"

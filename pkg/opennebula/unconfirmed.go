@@ -2,10 +2,11 @@ package opennebula
 
 import (
 	"fmt"
-	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"

@@ -1,14 +1,14 @@
 package readahead
 
 import (
-	"testing/synctest"
-	"sync/atomic"
 	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"reflect"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"golang.org/x/sys/unix"
 )
