@@ -8,9 +8,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
-
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/hooks"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/procs"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/sleeps"

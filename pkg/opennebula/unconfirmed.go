@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/phrase"
-
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/status"
@@ -99,7 +98,7 @@ func rollbackProblems(snapshot api.Snapshot, list *status.Problems) {
 		}
 		text := fmt.Sprintf("a %s was started but not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause)
 		if lost := machinesDownSince(snapshot, service.TurnedBack.At); len(lost) > 0 {
-			text += fmt.Sprintf(". Since then the VMs of %s have gone down", phrase.Enumerate(lost, "and"))
+			text += ". Hosts that were off or have rebooted since then: " + phrase.List(lost)
 		}
 		list.Add(status.Finding{
 			Kind: KindRollbackNotDone, Subject: status.AboutService(name),

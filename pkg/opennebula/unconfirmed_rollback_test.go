@@ -57,8 +57,15 @@ func TestStatusNamesTheHostsThatWereLostAfterAnUnfinishedRollback(t *testing.T) 
 		}},
 		Machines: map[core.NodeName]core.Machine{"n1": {Booted: announced - 1}, "n2": {Booted: announced + 1}, "n3": {Proof: core.Proof{At: now}}},
 	}
-	problems := status.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Now: now}}, []status.Feature{Status}).Problems
-	namesThem := func(p status.Problem) bool { return strings.Contains(p.Text, "the VMs of n2 and n3 have gone down") }
+	state.Spec.Hosts = []core.HostSpec{{Name: "h1"}, {Name: "h2"}}
+	guard, err := Guards.Put(&state, "h1", Guard{Boot: "first"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	state.Tables = map[core.TableName]map[string]core.Row{Guards.Name: {"h1": {Value: guard.Value}, "h2": {Value: guard.Value}}}
+	view := core.View{Hosts: map[core.NodeName]core.HostView{"h1": {BootID: "first"}, "h2": {BootID: "second"}}}
+	problems := status.NewStatus(api.Snapshot{State: state, Facts: api.Facts{Now: now, View: view}}, []status.Feature{Status}).Problems
+	namesThem := func(p status.Problem) bool { return strings.Contains(p.Text, "have rebooted since then: n2, n3, h2") }
 	if !slices.ContainsFunc(problems, namesThem) {
 		t.Errorf("the problems are %+v", problems)
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// usualLead is by how many files the reading is ahead of the container, which is about a quarter of a second. Without a limit,
+// usualLead is by how many files the reading is ahead of the container. Without a limit,
 // the files of the last programs would take the storage and the processors from the first ones.
 const usualLead = 96
 
