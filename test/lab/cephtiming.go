@@ -78,9 +78,13 @@ func (l *Lab) CephSettings() string {
 	if l.ceph == nil {
 		return "no Ceph"
 	}
-	words := "one mon and one OSD (memstore, size 1)"
+	store := "memstore"
+	if l.opts.CephOnDisk {
+		store = "BlueStore"
+	}
+	words := "one mon and one OSD (" + store + ", size 1)"
 	if l.opts.CephSpread {
-		words = "a mon and an OSD in each of three nodes (memstore, size 3, min_size 2"
+		words = "a mon and an OSD in each of three nodes (" + store + ", size 3, min_size 2"
 		switch l.opts.CephTiming {
 		case CephDefaults:
 			return words + "), all timing as Ceph's defaults"
