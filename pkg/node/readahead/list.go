@@ -17,7 +17,7 @@ const (
 	maxListBytes = 16 << 20
 )
 
-// list contains the files of a start, in the order in which they were first opened.
+// list contains the files and directories of a start, in the order in which they were first opened.
 type list []file
 
 type file struct {

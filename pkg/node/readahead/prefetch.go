@@ -11,6 +11,8 @@ import (
 const (
 	// readers is the number of files that are opened at the same time. Each open waits for directories and for the inode.
 	readers = 16
+	// maxListing is how many bytes of a directory's entries are read, which is about 1,000 names.
+	maxListing = 32 << 10
 )
 
 // adviceSizes are the sizes in which a part is requested. The kernel reads no more than the device's window for each call. The
@@ -37,11 +39,15 @@ func prefetch(ctx context.Context, root int, files list, pace *pacer) {
 }
 
 func prefetchFile(ctx context.Context, root int, f file) {
-	fd, _, err := openFile(root, f.Path)
+	fd, status, err := openFile(root, f.Path)
 	if err != nil {
 		return // it was removed since the last start
 	}
 	defer func() { _ = unix.Close(fd) }()
+	if isDirectory(status) {
+		_, _ = unix.Getdents(fd, make([]byte, maxListing))
+		return
+	}
 	for _, p := range f.Parts {
 		offset, length := p[0], p[1]
 		for _, size := range adviceSizes {

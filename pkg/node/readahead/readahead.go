@@ -93,8 +93,8 @@ func (s Start) saveAtCheckpoints(ctx context.Context, recording *recorder, root 
 	return nil
 }
 
-// openFile opens a regular file of the container for reading. The container's root user controls the path, so it can't leave
-// the container's file system, and no device or pipe is opened.
+// openFile opens a regular file or a directory of the container for reading. The container's root user controls the path, so it
+// can't leave the container's file system, and no device or pipe is opened.
 func openFile(root int, path string) (fd int, status unix.Stat_t, err error) {
 	const resolve = unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_XDEV | unix.RESOLVE_NO_MAGICLINKS
 	handle, err := unix.Openat2(root, path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: resolve})
@@ -105,10 +105,12 @@ func openFile(root int, path string) (fd int, status unix.Stat_t, err error) {
 	if err := unix.Fstat(handle, &status); err != nil {
 		return -1, status, err
 	}
-	if status.Mode&unix.S_IFMT != unix.S_IFREG {
+	if status.Mode&unix.S_IFMT != unix.S_IFREG && !isDirectory(status) {
 		return -1, status, unix.EINVAL
 	}
 	// O_NONBLOCK does not wait for a process that has a lease on the file.
 	fd, err = unix.Open(fmt.Sprint("/proc/self/fd/", handle), unix.O_RDONLY|unix.O_NOATIME|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	return fd, status, err
 }
+
+func isDirectory(status unix.Stat_t) bool { return status.Mode&unix.S_IFMT == unix.S_IFDIR }

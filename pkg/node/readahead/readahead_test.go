@@ -24,7 +24,7 @@ func openRoot(t *testing.T, dir string) int {
 }
 
 // The container's root user controls the names in the list, and what they lead to.
-func TestOnlyRegularFilesOfTheContainerAreOpened(t *testing.T) {
+func TestOnlyFilesAndDirectoriesOfTheContainerAreOpened(t *testing.T) {
 	volume := t.TempDir()
 	rootfs, outside := filepath.Join(volume, "rootfs"), filepath.Join(volume, "outside")
 	err := errors.Join(
@@ -37,7 +37,7 @@ func TestOnlyRegularFilesOfTheContainerAreOpened(t *testing.T) {
 	}
 	root := openRoot(t, rootfs)
 	for path, opens := range map[string]bool{
-		"/file": true, "/link": true, "/absolute": false, "/relative": false, "/../outside": false, "/pipe": false, "/": false, "/gone": false,
+		"/file": true, "/link": true, "/absolute": false, "/relative": false, "/../outside": false, "/pipe": false, "/": true, "/gone": false,
 	} {
 		fd, _, err := openFile(root, path)
 		if (err == nil) != opens {
@@ -89,12 +89,12 @@ func TestCachedParts(t *testing.T) {
 	const far = 32 << 20 // beyond any large page of the cache
 	_, first := f.WriteAt(make([]byte, 2*page), 0)
 	_, second := f.WriteAt(make([]byte, page), far)
-	var status unix.Stat_t
-	if err := errors.Join(first, second, f.Close(), unix.Stat(path, &status)); err != nil {
+	var status, directory unix.Stat_t
+	if err := errors.Join(first, second, f.Close(), unix.Stat(path, &status), unix.Stat(rootfs, &directory)); err != nil {
 		t.Fatal(err)
 	}
-	opened := []openedFile{{"/sparse", status.Ino}, {"/sparse", status.Ino + 1}, {"/deleted", 1}}
-	want := list{{Path: "/sparse", Parts: []part{{0, 2 * page}, {far, page}}}}
+	opened := []openedFile{{"/", directory.Ino}, {"/sparse", status.Ino}, {"/sparse", status.Ino + 1}, {"/deleted", 1}}
+	want := list{{Path: "/"}, {Path: "/sparse", Parts: []part{{0, 2 * page}, {far, page}}}}
 	if got := cachedParts(t.Context(), openRoot(t, rootfs), opened); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -26,7 +26,7 @@ const (
 // unread contains the directories whose files a start writes, but does not read.
 var unread = []string{"/var/log/", "/tmp/", "/var/tmp/"}
 
-// recorder collects the files that other processes open on one file system.
+// recorder collects the files and directories that other processes open on one file system.
 type recorder struct {
 	events int               // a descriptor of fanotify
 	onOpen func(path string) // is called when a file is opened for the first time
@@ -49,7 +49,7 @@ func startRecording(mount string, onOpen func(path string)) (*recorder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("record the files of a start: fanotify: %w", err)
 	}
-	if err := unix.FanotifyMark(events, unix.FAN_MARK_ADD|unix.FAN_MARK_FILESYSTEM, unix.FAN_OPEN, unix.AT_FDCWD, mount); err != nil {
+	if err := unix.FanotifyMark(events, unix.FAN_MARK_ADD|unix.FAN_MARK_FILESYSTEM, unix.FAN_OPEN|unix.FAN_ONDIR, unix.AT_FDCWD, mount); err != nil {
 		_ = unix.Close(events)
 		return nil, fmt.Errorf("record the files of a start: watch %s: %w", mount, err)
 	}
@@ -145,7 +145,7 @@ func cachedParts(ctx context.Context, root int, opened []openedFile) list {
 func residentParts(fd int, size int64) []part {
 	mapped, err := unix.Mmap(fd, 0, int(size), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
-		return nil // the file is empty
+		return nil // it is empty, or a directory
 	}
 	defer func() { _ = unix.Munmap(mapped) }()
 	pageSize := int64(os.Getpagesize())
