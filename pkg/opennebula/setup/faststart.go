@@ -17,6 +17,8 @@ import (
 // systemdDir exists if systemd is the container's init.
 const systemdDir = "/run/systemd/system"
 
+const mariaDBDir = "/etc/mysql/"
+
 // startFiles is what the container has of the files for a fast start.
 type startFiles struct {
 	systemd   bool
@@ -70,6 +72,9 @@ func (f *FrontEnd) removeStart(ctx context.Context) (string, error) {
 	for _, file := range slices.Backward(have.present) {
 		if err := f.Files.Remove(ctx, oned.User{}, file.Path); err != nil {
 			return "", fmt.Errorf("remove %s: %w", file.Path, err)
+		}
+		if strings.HasPrefix(file.Path, mariaDBDir) {
+			continue // MariaDB does not start if a directory is missing that its configuration includes
 		}
 		if err := f.Files.RemoveDir(ctx, path.Dir(file.Path)); err != nil {
 			return "", fmt.Errorf("remove %s: %w", path.Dir(file.Path), err)

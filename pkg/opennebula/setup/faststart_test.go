@@ -44,6 +44,10 @@ func TestFastStart(t *testing.T) {
 	f := withSystemd(t)
 	const own = "/etc/systemd/system/opennebula.service.d/mine.conf"
 	f.write(own, "[Service]", 0o644)
+	options := filepath.Join(f.root, "/etc/mysql/conf.d")
+	if err := os.MkdirAll(options, 0o755); err != nil {
+		t.Fatal(err)
+	}
 	before, front := f.files(), f.open()
 	wantCheck(t, front, "start", false, "is missing or changed")
 	did, err := front.Setup(t.Context(), nil)
@@ -70,6 +74,9 @@ func TestFastStart(t *testing.T) {
 		t.Errorf("%q, %v", did, err)
 	}
 	accesstest.Expect(t, slices.DeleteFunc(f.files(), func(path string) bool { return path == "/bin/systemctl.calls" }), nil, before...)
+	if _, err := os.Stat(options); err != nil {
+		t.Errorf("MariaDB needs the empty directory: %v", err)
+	}
 }
 
 func TestFailedDrivers(t *testing.T) {
