@@ -290,14 +290,17 @@ func (v View) SeenOn(name NodeName, since Time) bool {
 }
 
 // SeenOff reports whether the newest reading of a machine that sends no heartbeats is off. That is no proof.
-func (v View) SeenOff(name NodeName) bool {
+func (v View) SeenOff(name NodeName) bool { return v.seenOffSince(name, 0) }
+
+// seenOffSince is SeenOff for the readings after a time.
+func (v View) seenOffSince(name NodeName, since Time) bool {
 	var newest Time
 	for _, node := range v.Nodes {
 		if node.Report != nil {
 			newest = max(newest, node.Report.SeenOff[name])
 		}
 	}
-	return newest != 0 && !v.SeenOn(name, newest)
+	return newest > since && !v.SeenOn(name, newest)
 }
 
 // HasGuard reports whether keepone-guard is installed on a standalone host.

@@ -80,6 +80,12 @@ func (s *State) Refutation(v View, name NodeName) Refutation {
 	return s.refutationOf(v, name, proof, s.Now)
 }
 
+// IsOffAgain reports whether a trusted BMC has reported off since the evidence against a machine's LastProof. The leader then
+// replaces the proof, unless it distrusts that BMC itself, or an upgrade is not finalized.
+func (s *State) IsOffAgain(v View, name NodeName) bool {
+	return v.seenOffSince(name, s.Tables[TableRefutedProofs][string(name)].At)
+}
+
 // MayBeBooting reports whether a machine was switched on after its LastProof, and may still be testing itself.
 func (s *State) MayBeBooting(v View, name NodeName, now Time) bool {
 	if s.Refutation(v, name) != RefutedByPower {

@@ -101,6 +101,20 @@ func TestHeartbeatOutranksPower(t *testing.T) {
 	}
 }
 
+func TestOnlyALaterReadingShowsThatAMachineIsOffAgain(t *testing.T) {
+	s, v := provenOffC(t)
+	s.Now = s.Now.Add(time.Minute)
+	v.Nodes["b"].Report.SeenOn = map[NodeName]Time{"c": s.Now}
+	s = decideAndApply(t, s, v)
+	v.Nodes["b"].Report.SeenOn = nil // its keeponed has restarted
+	for after, want := range map[time.Duration]bool{-time.Second: false, time.Second: true} {
+		v.Nodes["a"].Report.SeenOff = map[NodeName]Time{"c": s.Now.Add(after)}
+		if got := s.IsOffAgain(v, "c"); got != want {
+			t.Errorf("with a reading %v after the evidence: %t", after, got)
+		}
+	}
+}
+
 func TestNewProofReplacesARefutedOne(t *testing.T) {
 	s, _ := provenOffC(t)
 	s = decideAndApply(t, s, online(s, "a"))

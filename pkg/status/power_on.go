@@ -18,9 +18,7 @@ func WithPowerOn(step, machine string, hasDevice bool) string {
 
 // powerOnStep returns the step for a node that is off. advice is what an operator has to do if keepone leaves it off.
 func (b builder) powerOnStep(node core.NodeName, advice string) string {
-	// The leader replaces a refuted proof only after it has stored the refutation, which needs a finalized upgrade.
-	isOffAgain := b.state.Refutation(core.View{}, node) == core.NotRefuted && b.facts.View.SeenOff(node)
-	if b.state.Refutation(b.facts.View, node) == core.RefutedByPower && !isOffAgain {
+	if b.state.Refutation(b.facts.View, node) == core.RefutedByPower && !b.state.IsOffAgain(b.facts.View, node) {
 		return fmt.Sprintf("%s was powered on again, and rejoins when it has booted. If it does not, check its console and its links", node)
 	}
 	if step := b.pendingPowerOnStep(node); step != "" {
