@@ -34,7 +34,11 @@ func (s *Inventory) timeUntilLoss(restart opennebula.Instant, lost *Host, heard 
 	lastHeard := opennebula.Instant{At: heard, Wall: s.wallOfLastHeartbeat(lost, heard)}
 	// The restart has the holder's wall clock, and the history that of the leaders. If theirs is behind, only the distance between two
 	// events shows the time that cluster time has skipped. That distance is wrong if two leaders disagree, so it has a limit.
-	byHistory := min(lastHeard.Wall.Sub(s.EarliestWall(restart.At)), s.Instant().Sub(restart))
+	distance := lastHeard.Wall.Sub(s.EarliestWall(restart.At))
+	if distance < -opennebula.Probation { // the later leader's clock is behind, so only the holder's clock is of use
+		lastHeard.Wall = s.Wall(heard)
+	}
+	byHistory := min(distance, s.Instant().Sub(restart))
 	return max(lastHeard.Sub(restart), byHistory, 0)
 }
 

@@ -17,7 +17,14 @@ func TestTimeThatClusterTimeSkipsCountsForProbation(t *testing.T) {
 		skipped           time.Duration
 		oldLeader, leader time.Duration // how far their wall clocks are behind
 		isSuspect         bool
-	}{{time.Minute, 0, 0, true}, {time.Hour, 0, 0, false}, {time.Hour, day, day, false}, {time.Minute, day, 0, true}, {time.Minute, 0, day, true}} {
+	}{
+		{time.Minute, 0, 0, true},
+		{time.Minute, day, 0, true},
+		{time.Minute, 0, day, true},
+		{time.Hour, 0, 0, false},
+		{time.Hour, day, day, false},
+		{time.Hour, 0, day, false},
+	} {
 		restarted := opennebula.Instant{At: core.Time(time.Hour), Wall: time.Unix(1e9, 0)}
 		noticed := opennebula.Instant{At: restarted.At.Add(2 * time.Second), Wall: restarted.Wall.Add(c.skipped)}
 		s := &Inventory{
