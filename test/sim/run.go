@@ -113,7 +113,9 @@ func (w *World) episode(e Episode) string {
 		w.closeLog()
 		return w.repaired()
 	}
-	w.checks.lone = lone(e)
+	if w.unsettled() == "" { // otherwise a fault of the last episode has shown only after its end
+		w.checks.lone = lone(e)
+	}
 	w.Run(began + last + time.Millisecond)
 	for w.shape.NoFailure && !w.calmed() && !w.checks.failed() { // a disturbance must last long enough to tempt keepone
 		w.Run(w.now + lookSettled)
