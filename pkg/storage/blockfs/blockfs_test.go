@@ -49,7 +49,7 @@ func TestBounded(t *testing.T) {
 // power cut. TestNamesAreDurable tests the kernel's part.
 func TestContainerOptions(t *testing.T) {
 	t.Parallel()
-	for fs, want := range map[string]string{"ext4": "errors=remount-ro,data_err=abort", "xfs": "nouuid"} {
+	for fs, want := range map[string]string{"ext4": "errors=remount-ro,data_err=abort,max_batch_time=0", "xfs": "nouuid"} {
 		flags, options := containerOptions(fs)
 		if flags&unix.MS_DIRSYNC == 0 {
 			t.Errorf("%s: a deleted file can be back after a power cut", fs)

@@ -35,7 +35,8 @@ func MountForUnpacking(ctx context.Context, device, dir, fs string) error {
 // With MS_DIRSYNC, a call that creates, renames or deletes a file returns after its name is on
 // disk. POSIX requires a sync of the directory for that, which programs leave out. SQLite, for
 // example, commits by deleting its journal, and a journal that is back after a power cut undoes the
-// commit. A remount can't change this flag.
+// commit. A remount can't change this flag. Before such a call, ext4 would wait up to 15 ms for others to share
+// its commit, unless max_batch_time is 0.
 //
 // ext4 becomes read-only at its first error, so that a volume that was cut off accepts no new writes. XFS shuts
 // down without an option. XFS also refuses a second file system with the same UUID, such as a snapshot or a
@@ -44,7 +45,7 @@ func containerOptions(fs string) (flags uintptr, options string) {
 	flags = unix.MS_NOATIME | unix.MS_DIRSYNC
 	switch fs {
 	case "ext4":
-		options = "errors=remount-ro,data_err=abort"
+		options = "errors=remount-ro,data_err=abort,max_batch_time=0"
 	case "xfs":
 		options = "nouuid"
 	}
