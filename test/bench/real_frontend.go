@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/harness"
@@ -24,6 +25,7 @@ func init() {
 		{name: "real-hang", opts: converged, run: loseUntilWrite(harness.Hang), peerOf: "raft-hang", ratioMark: 1},
 		{name: "real-unplugged", opts: converged, run: loseUntilWrite(harness.CutWithBMC), peerOf: "raft-powercut", ratioMark: 1},
 		{name: "real-switchover", opts: converged, run: moveWithHooks, note: "for how long the API is away. Each call that was accepted has run its hook"},
+		{name: "real-restart", run: restartWithHooks, note: "as real-switchover, on the same node and with Ceph on other machines"},
 		{name: "real-guests", opts: converged, run: loseWithGuests, runs: 1, note: "until the last of the holder's 20 VMs runs"},
 	} {
 		b.unit, b.nodes, b.isReal = "s", 3, true
@@ -118,6 +120,24 @@ func moveWithHooks(ctx context.Context, c *harness.Cluster) (harness.Sample, err
 	}
 	switchover, err := c.LastEvent(ctx, c.AnyUp(), "switchover")
 	return harness.Sample{Value: gap.Seconds(), Phases: switchover.Phases}, err
+}
+
+// restartWithHooks is moveWithHooks for a restart. It also fails if keepone has taken any start or stop for a failure.
+func restartWithHooks(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+	if _, err := harness.Once(c, func() (*lab.Node, error) { return restingHolder(ctx, c) }); err != nil {
+		return harness.Sample{}, err
+	}
+	gap, err := cloud.RestartWithHooks(ctx, c)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	events, err := c.History(ctx, c.AnyUp())
+	for _, e := range events {
+		if e.Service == harness.Service && (e.Kind == "failed" || e.Kind == "problem") {
+			return harness.Sample{}, fmt.Errorf("a false alarm: %s", e.Reason)
+		}
+	}
+	return harness.Sample{Value: gap.Seconds()}, err
 }
 
 // loseWithGuests cuts the power of a holder with VMs.

@@ -42,6 +42,23 @@ func addRecordingHook(ctx context.Context, c *harness.Cluster) (recordingHook, e
 // MoveWithHooks moves the front-end while a client writes, and returns for how long the client got no response. It fails if an
 // acknowledged record is lost or has not run its hook, or if a driver counts as failed.
 func MoveWithHooks(ctx context.Context, c *harness.Cluster) (time.Duration, error) {
+	return interruptWithHooks(ctx, c, func(holder *lab.Node) (*lab.Node, error) {
+		next := c.AnyUp(holder)
+		_, err := c.Keepone(ctx, holder, "switchover", harness.Service, "--to", next.Name, "--yes")
+		return next, err
+	})
+}
+
+// RestartWithHooks is MoveWithHooks for a restart on the same node.
+func RestartWithHooks(ctx context.Context, c *harness.Cluster) (time.Duration, error) {
+	return interruptWithHooks(ctx, c, func(holder *lab.Node) (*lab.Node, error) {
+		_, err := c.Keepone(ctx, holder, "service", "restart", harness.Service, "--yes")
+		return holder, err
+	})
+}
+
+// interruptWithHooks calls interrupt, which stops and starts the front-end, and returns its next holder.
+func interruptWithHooks(ctx context.Context, c *harness.Cluster, interrupt func(holder *lab.Node) (*lab.Node, error)) (time.Duration, error) {
 	if _, err := harness.Once(c, func() (recordingHook, error) { return addRecordingHook(ctx, c) }); err != nil {
 		return 0, err
 	}
@@ -50,9 +67,9 @@ func MoveWithHooks(ctx context.Context, c *harness.Cluster) (time.Duration, erro
 		return 0, err
 	}
 	defer client.Stop()
-	next := c.AnyUp(holder)
 	began := time.Now()
-	if _, err := c.Keepone(ctx, holder, "switchover", harness.Service, "--to", next.Name, "--yes"); err != nil {
+	next, err := interrupt(holder)
+	if err != nil {
 		return 0, err
 	}
 	if _, err := client.AwaitAck(ctx, time.Now().Add(time.Second), 10*time.Second); err != nil {
