@@ -134,7 +134,7 @@ func (p Payload) write(t *tarWriter) {
 	}
 	for path, text := range p.Files {
 		mode := int64(0o755)
-		if strings.HasPrefix(path, "/etc/") {
+		if strings.HasPrefix(path, "/etc/") && !strings.HasPrefix(string(text), "#!") {
 			mode = 0o644
 		}
 		t.file("rootfs"+path, string(text), mode)

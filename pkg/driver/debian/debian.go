@@ -126,7 +126,7 @@ func (c Container) configure(dir, root string) error {
 	}
 	for _, file := range BootFiles() {
 		path := filepath.Join(root, file.Path)
-		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755), write(path, string(file.Text)))
+		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755), write(path, string(file.Text)), os.Chmod(path, file.Mode()))
 	}
 	return errors.Join(errs...)
 }

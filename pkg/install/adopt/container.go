@@ -49,7 +49,7 @@ func writeFiles(root *os.Root, f Front, p Plan) error {
 	var errs []error
 	for _, file := range faststart.Boot() {
 		at := "rootfs" + file.Path
-		errs = append(errs, root.MkdirAll(filepath.Dir(at), 0o755), replace(root, at, func() error { return root.WriteFile(at, file.Text, 0o644) }))
+		errs = append(errs, root.MkdirAll(filepath.Dir(at), 0o755), replace(root, at, func() error { return root.WriteFile(at, file.Text, file.Mode()) }))
 	}
 	for path, text := range map[string]string{
 		"config":                 config,

@@ -13,22 +13,13 @@ import (
 //go:embed files
 var texts embed.FS
 
-// File is a file of root in the container, with mode 644.
-type File struct {
-	Path string
-	Text []byte
-}
+// File is a file of root in the container.
+type File = debian.BootFile
 
 const units = "/etc/systemd/system/"
 
 // Boot returns the files with which systemd starts oned and its database first.
-func Boot() []File {
-	var files []File
-	for _, f := range debian.BootFiles() {
-		files = append(files, File(f))
-	}
-	return files
-}
+func Boot() []File { return debian.BootFiles() }
 
 // Drivers returns the files with which OpenNebula's drivers load at the same time and move a VM with less work, oned does not
 // sleep, and no hook is lost. They need keepone-host beside the scripts, see the packages driver, sleeps and hooks.
@@ -50,5 +41,5 @@ func file(at, name string) File {
 	if err != nil {
 		panic(err) // they are part of the program
 	}
-	return File{at, text}
+	return File{Path: at, Text: text}
 }

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -135,6 +136,42 @@ func TestInputOfTheHookDriver(t *testing.T) {
 		cmd.Stdin = strings.NewReader("INIT\n")
 		if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
 			t.Errorf("%q, %v", out, err)
+		}
+	}
+}
+
+// TestGeneratorOfMariaDB runs the generator. It leaves a unit alone unless all of its commands are known, and Galera is not used.
+func TestGeneratorOfMariaDB(t *testing.T) {
+	const (
+		newer = "ExecStartPre=/bin/sh -c \"[ ! -e /usr/bin/galera_recovery ] && VAR= || \\\n VAR=x\"\nExecStart=/usr/sbin/mariadbd\n" +
+			"ExecStartPost=/bin/rm -f /run/mysqld/wsrep-start-position\nExecStartPost=!/etc/mysql/debian-start\n"
+		older = "ExecStartPre=/usr/bin/install -m 755 -o mysql -g root -d /var/run/mysqld\n" +
+			"ExecStartPre=/bin/sh -c \"systemctl unset-environment _WSREP_START_POSITION\"\nExecStartPost=/etc/mysql/debian-start\n"
+	)
+	generator := Boot()[slices.IndexFunc(Boot(), func(f File) bool { return f.Mode() == 0o755 })]
+	for name, c := range map[string]struct {
+		files     map[string]string
+		isChanged bool
+	}{
+		"a newer package":     {map[string]string{"/lib/systemd/system/mariadb.service": newer}, true},
+		"an older package":    {map[string]string{"/lib/systemd/system/mariadb.service": older}, true},
+		"Galera in a comment": {map[string]string{"/lib/systemd/system/mariadb.service": newer, "/etc/mysql/a/60.cnf": "#wsrep_on = ON\n"}, true},
+		"Galera":              {map[string]string{"/lib/systemd/system/mariadb.service": newer, "/etc/mysql/a/60.cnf": " WSREP-ON=1\n"}, false},
+		"an unknown command":  {map[string]string{"/lib/systemd/system/mariadb.service": newer + "ExecStartPre=/usr/libexec/prepare\n"}, false},
+		"the operator's unit": {map[string]string{"/lib/systemd/system/mariadb.service": newer, "/etc/systemd/system/mariadb.service": newer}, false},
+		"no unit":             {nil, false},
+	} {
+		dir, output := t.TempDir(), t.TempDir()
+		write(t, dir+"/etc/mysql/debian-start", "")
+		for path, text := range c.files {
+			write(t, dir+path, text)
+		}
+		script := strings.NewReplacer(" /etc/", " "+dir+"/etc/", " /lib/", " "+dir+"/lib/").Replace(string(generator.Text))
+		if out, err := exec.CommandContext(t.Context(), "sh", "-c", script, "generator", output).CombinedOutput(); err != nil || len(out) > 0 {
+			t.Errorf("%s: %v: %s", name, err, out)
+		}
+		if _, err := os.Stat(output + "/mariadb.service.d/00-keepone.conf"); (err == nil) != c.isChanged {
+			t.Errorf("%s: the drop-in: %v", name, err)
 		}
 	}
 }

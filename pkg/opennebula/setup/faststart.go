@@ -40,12 +40,14 @@ func (f *FrontEnd) readStartFiles(ctx context.Context) (startFiles, error) {
 		if is.Kind == oned.KindFile {
 			have.present = append(have.present, all[i])
 		}
-		if is.Sum != oned.Sum(all[i].Text) || is.Mode != "644" {
+		if is.Sum != oned.Sum(all[i].Text) || is.Mode != modeOf(all[i]) {
 			have.different = append(have.different, all[i])
 		}
 	}
 	return have, nil
 }
+
+func modeOf(file faststart.File) string { return fmt.Sprintf("%o", file.Mode()) }
 
 // putStart installs the files for a fast start. The program must be there already.
 func (f *FrontEnd) putStart(ctx context.Context) (string, error) {
@@ -57,7 +59,7 @@ func (f *FrontEnd) putStart(ctx context.Context) (string, error) {
 		if err := f.Files.MakeDir(ctx, path.Dir(file.Path)); err != nil {
 			return "", fmt.Errorf("create %s: %w", path.Dir(file.Path), err)
 		}
-		if err := f.Files.Put(ctx, oned.User{}, file.Path, "644", file.Text, ""); err != nil {
+		if err := f.Files.Put(ctx, oned.User{}, file.Path, modeOf(file), file.Text, ""); err != nil {
 			return "", fmt.Errorf("install %s: %w", file.Path, err)
 		}
 	}
