@@ -26,8 +26,6 @@ const (
 	hookLimit = 5 * time.Second
 	// firstRequests is how long oned needs for the clients that have waited for its start.
 	firstRequests = 200 * time.Millisecond
-	// With fewProcessors, drivers that load would delay oned's start. With more, the drivers gain the time of that start.
-	fewProcessors = 4
 )
 
 var commandsOfUnits = map[string]func(context.Context, io.Writer) error{"wake-oned": wakeOned, "stop-oned": stopOned, "finish-hooks": finishHooks}
@@ -35,7 +33,7 @@ var commandsOfUnits = map[string]func(context.Context, io.Writer) error{"wake-on
 func wakeOned(ctx context.Context, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	if runtime.GOMAXPROCS(0) <= fewProcessors {
+	if runtime.GOMAXPROCS(0) <= driver.FewProcessors {
 		if release, err := driver.OnedStart.Hold(); err != nil {
 			fmt.Fprintln(out, err)
 		} else {

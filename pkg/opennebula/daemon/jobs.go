@@ -28,6 +28,8 @@ type Parts struct {
 	Prober      hostfence.Prober
 	Hypervisor  libvirt.Exec
 	ListForeign func(context.Context) ([]string, error)
+	// HasFewProcessors is that of restart.Preparer.
+	HasFewProcessors bool
 }
 
 // Jobs contains the servers of one daemon.
@@ -50,6 +52,7 @@ func NewJobs(daemon *access.Daemon, parts Parts) Jobs {
 		Repairs: repair.NewServer(daemon, fencer),
 		Power:   vmpower.NewServer(daemon, fencer, parts.Locks, parts.Hypervisor),
 	}
+	j.Power.HasFewProcessors = parts.HasFewProcessors
 	daemon.Handle()
 	j.Setup.Handle()
 	j.Fencer.Handle()

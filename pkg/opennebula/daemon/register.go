@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/network/netif"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostfence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
@@ -73,6 +75,8 @@ func partsOf(d *plugin.Daemon, a *access.Daemon) Parts {
 		Prober:      localProber{libvirt.Host{Run: libvirt.Here}},
 		Hypervisor:  libvirt.Here,
 		ListForeign: listForeignHere,
+
+		HasFewProcessors: runtime.NumCPU() <= driver.FewProcessors,
 	}
 }
 

@@ -41,6 +41,8 @@ type Preparer struct {
 	Machines Machines
 	Locks    Locks
 	Log      *slog.Logger
+	// HasFewProcessors means that queries would delay the start of the front-end, which the VMs wait for too.
+	HasFewProcessors bool
 
 	mu      sync.Mutex
 	queries map[route]*query
@@ -198,7 +200,11 @@ func (p *Preparer) queryHosts(ctx context.Context) {
 		return
 	}
 	began := clock.Now(ctx)
-	for pause := firstEarlyQuery; clock.Pause(ctx, pause) == nil; pause = earlyQueryEvery {
+	first := firstEarlyQuery
+	if p.HasFewProcessors {
+		first = earlyQueryEvery
+	}
+	for pause := first; clock.Pause(ctx, pause) == nil; pause = earlyQueryEvery {
 		state, _ := p.Cluster.Watch()
 		if p.frontEndRuns(&state) || !p.mayAct(&state) || clock.Since(ctx, began) > earlyQueriesFor {
 			return

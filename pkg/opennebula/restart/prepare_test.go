@@ -87,6 +87,22 @@ func TestRestartIsPreparedWhileTheFrontEndStarts(t *testing.T) {
 	})
 }
 
+func TestFewProcessorsAreLeftToTheStartOfTheFrontEnd(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.prepare()
+		w.preparer.HasFewProcessors = true
+		w.change(3*time.Second, w.loseHolder)
+		if h := w.hosts[n3]; h.queries != 0 || h.logins != 0 {
+			t.Errorf("n3 got %d queries and %d logins during a usual start", h.queries, h.logins)
+		}
+		w.pass(2 * time.Second)
+		if h := w.hosts[n3]; h.queries != 1 || h.logins != 1 {
+			t.Errorf("n3 got %d queries and %d logins during a slow start", h.queries, h.logins)
+		}
+	})
+}
+
 func TestLoginThatFailsDuringTheStartIsRepeated(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addVM("RUNNING", n1)

@@ -39,7 +39,10 @@ func (s *Server) KeepRestarting(ctx context.Context) {
 		for _, name := range state.ServiceNames() {
 			if key := s.grantKey(&state, name); preparing.needsNew(name, key) {
 				parts := restartParts{s, name}
-				preparers[name] = &restart.Preparer{Node: s.Node, Service: name, Cluster: s.RestartCluster(), Machines: parts, Locks: s.Locks, Log: s.Log}
+				preparers[name] = &restart.Preparer{
+					Node: s.Node, Service: name, Cluster: s.RestartCluster(), Machines: parts, Locks: s.Locks, Log: s.Log,
+					HasFewProcessors: s.HasFewProcessors,
+				}
 				preparing.start(ctx, name, key, preparers[name].Run)
 			}
 			key := s.runKey(&state, name)

@@ -18,6 +18,8 @@ type Server struct {
 	Locks      restart.Locks
 	Hypervisor libvirt.Exec // runs virsh on this node
 	Fencer     *hostfence.Server
+	// HasFewProcessors is that of restart.Preparer.
+	HasFewProcessors bool
 
 	stops  stopMemories
 	files  fileKeepers

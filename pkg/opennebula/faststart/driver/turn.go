@@ -16,6 +16,9 @@ import (
 
 // This file decides when a driver loads. Each one needs about 0.3 s of a processor, and several hundred files.
 
+// FewProcessors is the number up to which other work would delay the start of oned. With more, that work gains the time of the start.
+const FewProcessors = 4
+
 // StartLock is a file that is locked while the drivers should leave the processors to a starting oned.
 type StartLock string
 
