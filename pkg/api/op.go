@@ -129,6 +129,8 @@ type Shown struct {
 type Mute struct {
 	ID  string
 	For time.Duration // 0 unmutes the card
+	// ShownEvent is Shown.Event. The request is refused if somebody has muted the card since.
+	ShownEvent uint64 `json:",omitempty"`
 }
 
 // Progress is one line about a request that has no result yet.

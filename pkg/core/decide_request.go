@@ -154,7 +154,7 @@ func (d *decider) answerDrain(r Request) (RequestState, string) {
 	case !d.s.Nodes[r.Node].Standby:
 		return RequestFailed, "undrained meanwhile"
 	case len(left) == 0:
-		return RequestDone, fmt.Sprintf("%s is empty and on standby", r.Node)
+		return RequestDone, fmt.Sprintf("%s runs no service, and is on standby", r.Node)
 	}
 	if d.s.Maintenance.On {
 		return RequestOpen, "waits until maintenance mode is off; then for " + strings.Join(left, "; ")

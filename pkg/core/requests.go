@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -148,6 +149,20 @@ func (n *nextState) beginRequest(r Request) (answer string, err error) {
 	return "", fmt.Errorf("request %q: %w", r.Kind, ErrUnknown)
 }
 
+// errMoving returns the refusal of a second move.
+func (n *nextState) errMoving(svc Service) error {
+	const usualMove = 2 * time.Minute
+	at := slices.IndexFunc(n.Requests, func(r Request) bool { return r.ID == svc.Move.Request })
+	if at < 0 {
+		return fmt.Errorf("request %d is moving it already: %w", svc.Move.Request, ErrRefused)
+	}
+	first, advice := n.Requests[at], ""
+	if svc.Grant != nil && n.Now.Sub(first.At) > usualMove {
+		advice = fmt.Sprintf(". If %[1]s hangs, run `keepone fence %[1]s`", svc.Grant.Node)
+	}
+	return fmt.Errorf("%s is moving it already, with request %d%s: %w", first.By, first.ID, advice, ErrRefused)
+}
+
 // beginMove records a requested switchover or failover, or returns why the service can't be moved.
 func (n *nextState) beginMove(r Request) error {
 	svc, err := n.service(r.Service)
@@ -158,11 +173,8 @@ func (n *nextState) beginMove(r Request) error {
 		return n.refuseForManager(r)
 	case n.Maintenance.On:
 		return fmt.Errorf("service %q is not moved: %w", r.Service, ErrMaintenance)
-	case svc.Move != nil && svc.Grant != nil:
-		return fmt.Errorf("request %d is moving it already; if %[2]s hangs, run `keepone fence %[2]s`: %[3]w",
-			svc.Move.Request, svc.Grant.Node, ErrRefused)
 	case svc.Move != nil:
-		return fmt.Errorf("request %d is moving it already: %w", svc.Move.Request, ErrRefused)
+		return n.errMoving(svc)
 	case svc.Stopped:
 		return fmt.Errorf("service %q is stopped; `keepone service start %s` starts it: %w", r.Service, r.Service, ErrRefused)
 	case svc.Grant == nil:

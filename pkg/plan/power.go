@@ -270,7 +270,7 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 			row[2] = fmt.Sprintf("%d%%", u.Charge)
 		}
 		if u.Runtime >= 0 {
-			row[3] = terminal.Duration(float64(u.Runtime))
+			row[3] = Minutes(u.Runtime)
 		}
 		t = append(t, row)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -243,8 +244,12 @@ func drainedCards(s Status) []Card {
 	for _, n := range s.Nodes {
 		expectsDrain := func(p Problem) bool { return p.Expects.includesDrainOf(n.Name) }
 		if n.Standby && n.State == string(core.NodeOnline) && !slices.ContainsFunc(s.Problems, expectsDrain) {
+			title := n.Name + " is drained, and runs no services"
+			if _, running := heldBy(s, n.Name); len(running) > 0 {
+				title = n.Name + " is being drained, and still runs " + phrase.Plural(len(running), "a service", "services")
+			}
 			cards = append(cards, Card{
-				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: n.Name + " is drained, and runs no services", name: n.Name,
+				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: title, name: n.Name,
 				Steps: []string{"When your work on it is done: `keepone undrain " + n.Name + "`."},
 			})
 		}

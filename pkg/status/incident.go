@@ -80,7 +80,8 @@ func (b builder) lossOf(node core.NodeName) history.Loss {
 		}
 		for _, e := range b.state.History {
 			kind, by, asked := history.Requested(e)
-			ordered := asked && e.Request == f.Request && kind != core.RequestFenceConfirm && kind != core.RequestHostFence && history.IsPerson(by)
+			asksForFence := asked && (kind == core.RequestFence || kind == core.RequestFailover)
+			ordered := asksForFence && e.Request == f.Request && history.IsPerson(by)
 			// A node that was silent before the request has failed on its own.
 			if silent := b.state.Nodes[node].LastHeartbeat; ordered && (silent == 0 || e.At.Sub(silent) < b.state.Spec.Timing.Down) {
 				loss.OrderedBy = by

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
@@ -318,7 +320,7 @@ func (b builder) noCandidateProblem(svc Service) Finding {
 	placement, _ := b.facts.Forecast.After(core.NodeName(svc.Holder), core.ServiceName(svc.Name))
 	switch {
 	case len(drained) > 0:
-		f.Cause = strings.Join(drained, ", ") + " is drained"
+		f.Cause = terminal.Names(drained, "and") + phrase.Plural(len(drained), " is drained", " are drained")
 		f.Steps[0] = "`keepone undrain " + drained[0] + "`"
 		if others > 0 {
 			f.Steps[0] += ". Or fix the problems of the other nodes"

@@ -32,6 +32,8 @@ type User struct {
 	// Pass is the user's session with the role view, or empty for a token. A browser sends its cookie only to the node
 	// that set it, so a page takes the pass along to another node. Scripts can read it, so it never has the role operate.
 	Pass string `json:",omitempty"`
+	// NeedsToken means that the user has come with a pass, and would get a higher role by entering the token.
+	NeedsToken bool `json:",omitempty"`
 }
 
 // LogIn requests a session for the token or the pass of a Request.
@@ -62,7 +64,7 @@ type visitor struct {
 func (v visitor) hasSession() bool { return v.session.ID != "" }
 
 func (v visitor) user() User {
-	user := User{Name: v.name, Role: v.role}
+	user := User{Name: v.name, Role: v.role, NeedsToken: v.role != v.token.Role}
 	if v.hasSession() {
 		v.role = RoleView
 		user.Pass = v.cookie()

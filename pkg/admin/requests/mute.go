@@ -21,7 +21,7 @@ const longestMute = 30 * 24 * time.Hour
 func (s *Server) Mute(ctx context.Context, c Caller, ask api.Mute, _ func(any) error) (api.Answer, error) {
 	by := c.Name + " on " + string(s.Node)
 	if ask.For == 0 {
-		return s.unmute(ctx, ask.ID, by)
+		return s.unmute(ctx, ask, by)
 	}
 	if ask.For < 0 || ask.For > longestMute {
 		return api.Answer{}, rpc.Refuse("a problem can be muted for up to 30 days: --for 12h")
@@ -35,6 +35,9 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask api.Mute, _ func(any) e
 	critical := card.Severity == core.SeverityCritical
 	s.removeEndedMutes(ctx)
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		if err := checkMuteShown(state, ask); err != nil {
+			return nil, err
+		}
 		put, err := status.MuteTable.Put(state, ask.ID, status.StoredMute{For: ask.For, By: by, Critical: critical})
 		put.EventKind, put.Reason = core.EventConfig, fmt.Sprintf("%s muted for %s by %s", ask.ID, terminal.Duration(ask.For.Seconds()), by)
 		return put, err
@@ -68,9 +71,13 @@ func checkMute(st status.Status, id string) error {
 	return rpc.Refuse("there is no problem %q: these can be muted: %s", core.Truncate(id, 80), strings.Join(ids, ", "))
 }
 
-func (s *Server) unmute(ctx context.Context, id, by string) (api.Answer, error) {
+func (s *Server) unmute(ctx context.Context, ask api.Mute, by string) (api.Answer, error) {
+	id := ask.ID
 	answer := api.Answer{State: core.RequestDone}
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		if err := checkMuteShown(state, ask); err != nil {
+			return nil, err
+		}
 		var muted []string
 		for key := range status.Mutes(state, s.Cluster.Now()) {
 			muted = append(muted, key)

@@ -5,9 +5,11 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // CheckShown returns an error if the author of a request saw an older state. The error says who changed the state.
@@ -15,25 +17,44 @@ func CheckShown(s core.State, ask api.Request) error {
 	change := ""
 	switch ask.Kind {
 	case core.RequestDrain, core.RequestUndrain:
-		change = requestSince(s, ask.Shown.Event, core.RequestDrain, core.RequestUndrain)
+		change = requestSince(s, ask.Shown.Event, ask.Node, core.RequestDrain, core.RequestUndrain)
 	case core.RequestMaintenance, core.RequestMaintenanceOff:
-		change = requestSince(s, ask.Shown.Event, core.RequestMaintenance, core.RequestMaintenanceOff)
+		change = requestSince(s, ask.Shown.Event, "", core.RequestMaintenance, core.RequestMaintenanceOff)
 	default:
 		change = moveSince(s, ask.Service, ask.Shown)
 	}
+	return refuseChange(change)
+}
+
+// checkMuteShown returns an error if somebody has muted a card after the author of a request saw it.
+func checkMuteShown(s *core.State, ask api.Mute) error {
+	row, isMuted := status.MuteTable.Get(s, ask.ID)
+	next := slices.IndexFunc(s.History, func(e core.Event) bool { return e.ID > ask.ShownEvent })
+	if !isMuted || ask.ShownEvent == 0 || next < 0 || row.At < s.History[next].At {
+		return nil
+	}
+	return refuseChange(fmt.Sprintf("%s muted %s for %s at %s",
+		history.Person(row.Value.By), ask.ID, terminal.Duration(row.Value.For.Seconds()), row.Wall.Local().Format(clockFormat)))
+}
+
+// refuseChange returns the refusal for a sentence about a change, or nil if that is empty.
+func refuseChange(change string) error {
 	if change == "" {
 		return nil
 	}
 	return rpc.Refuse("%s. Nothing was done: check the new state first", change)
 }
 
-func clockOf(e core.Event) string { return e.Wall.Local().Format("15:04") }
+const clockFormat = "15:04"
 
-// requestSince returns the newest request of these kinds after an event, as a sentence, or "".
-func requestSince(s core.State, shown uint64, kinds ...core.RequestKind) string {
+func clockOf(e core.Event) string { return e.Wall.Local().Format(clockFormat) }
+
+// requestSince returns the newest request of these kinds for a node after an event, as a sentence, or "". node is empty for
+// the whole cluster.
+func requestSince(s core.State, shown uint64, node core.NodeName, kinds ...core.RequestKind) string {
 	for _, e := range slices.Backward(s.History) {
 		kind, by, _ := history.Requested(e)
-		if shown == 0 || e.ID <= shown || !slices.Contains(kinds, kind) {
+		if shown == 0 || e.ID <= shown || e.Node != node || !slices.Contains(kinds, kind) {
 			continue
 		}
 		did := map[core.RequestKind]string{

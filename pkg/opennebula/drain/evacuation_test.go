@@ -21,14 +21,14 @@ func TestDrainCountsVMs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
 		accesstest.ChangeFacts(s.Daemon, func(f *api.Facts) { f.View.Voters = nil }) // no remark about the quorum
-		if text, _ := cluster.Request(t, s.Daemon, core.RequestDrain); text != "n3 is empty and on standby" {
+		if text, _ := cluster.Request(t, s.Daemon, core.RequestDrain); text != "n3 runs no service, and is on standby" {
 			t.Errorf("no guests: %q", text)
 		}
 		cloud.Add(3, 3)
 		cloud.Add(3, 3)
 		cloud.Add(2, 3)
 		cloud.Add(3, 0).State = 8
-		want := "n3 is empty and on standby. OpenNebula still runs 2 virtual machines there, which `keepone drain n3 --guests` migrates"
+		want := "n3 runs no service, and is on standby. OpenNebula still runs 2 virtual machines there, which `keepone drain n3 --guests` migrates"
 		if text, _ := cluster.Request(t, s.Daemon, core.RequestDrain); text != want {
 			t.Errorf("%q, want %q", text, want)
 		}

@@ -2,7 +2,10 @@ package page
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"strings"
+	"time"
 )
 
 // confirmation is the data of the page that asks for a confirmation.
@@ -107,21 +110,47 @@ func (c confirmation) Targets() []choice {
 	return nil
 }
 
+var (
+	maintenanceDurations = []choice{{"30m", "30 minutes"}, {"1h", "1 hour"}, {"2h", "2 hours"}, {"4h", "4 hours"}, {"8h", "8 hours"}, {"24h", "1 day"}}
+	muteDurations        = []choice{{"8h", "8 hours"}, {"24h", "1 day"}, {"72h", "3 days"}, {"168h", "1 week"}, {"720h", "30 days"}}
+)
+
 // Durations returns the choices for how long maintenance mode or a mute lasts.
 func (c confirmation) Durations() []choice {
-	list := []choice{{"30m", "30 minutes"}, {"1h", "1 hour"}, {"2h", "2 hours"}, {"4h", "4 hours"}, {"8h", "8 hours"}, {"24h", "1 day"}}
-	if c.Action.Kind == Mute {
-		list = []choice{{"8h", "8 hours"}, {"24h", "1 day"}, {"72h", "3 days"}, {"168h", "1 week"}, {"720h", "30 days"}}
-	} else if c.Action.Kind != MaintenanceOn {
-		return nil
-	}
-	for _, c2 := range list {
-		if c2.Value == c.Action.For {
-			return list
-		}
-	}
-	if strings.TrimSpace(c.Action.For) == "" {
+	list := c.possibleDurations()
+	isListed := slices.ContainsFunc(list, func(d choice) bool { return d.Value == c.Action.For })
+	if len(list) == 0 || isListed || strings.TrimSpace(c.Action.For) == "" {
 		return list
 	}
 	return append([]choice{{c.Action.For, c.Action.For}}, list...)
+}
+
+// possibleDurations omits the durations that would shorten maintenance mode, because keeponed refuses those.
+func (c confirmation) possibleDurations() []choice {
+	switch {
+	case c.Action.Kind == Mute:
+		return muteDurations
+	case c.Action.Kind != MaintenanceOn:
+		return nil
+	case c.Status.Maintenance == nil:
+		return maintenanceDurations
+	}
+	end, _ := parseTime(c.Status.Maintenance.Until)
+	for i, d := range maintenanceDurations {
+		if lasts, _ := time.ParseDuration(d.Value); c.Now.Add(lasts).After(end) {
+			return maintenanceDurations[i:]
+		}
+	}
+	hours := int(end.Sub(c.Now).Hours()) + 1
+	return []choice{{fmt.Sprint(hours, "h"), fmt.Sprint(hours, " hours")}}
+}
+
+// usualDuration returns the initial selection among the Durations, or "" if there are none.
+func (c confirmation) usualDuration() string {
+	usual := map[string]string{MaintenanceOn: "1h", Mute: "24h"}[c.Action.Kind]
+	list := c.possibleDurations()
+	if len(list) == 0 || slices.ContainsFunc(list, func(d choice) bool { return d.Value == usual }) {
+		return usual
+	}
+	return list[0].Value
 }

@@ -131,7 +131,7 @@ func FuzzTextsStayInTheirElements(f *testing.F) {
 				"document": Document,
 				"confirm": func(w io.Writer, v View) error {
 					s := v.Notice
-					return Confirm(w, v, Action{s, s, s, s, s, s, s, s, s, api.Shown{Holder: core.NodeName(s)}})
+					return Confirm(w, v, Action{s, s, s, s, s, s, s, s, s, s, api.Shown{Holder: core.NodeName(s)}})
 				},
 				"login": func(w io.Writer, v View) error { return Login(w, v.Notice) },
 			} {

@@ -22,6 +22,8 @@ type User struct {
 	Name string
 	Role web.Role
 	Pass string // lets the user view the page of another node
+	// NeedsToken is that of web.User.
+	NeedsToken bool
 }
 
 // Action is an action that an operator may start on the page.
@@ -35,6 +37,7 @@ type Action struct {
 	Type    string    // word to type to confirm; empty if a button is enough
 	Problem string    // why the last attempt to confirm was not accepted
 	ID      string    // of the card that is muted, or of the VMs to start, with spaces between them
+	Form    string    // identifies the form, so that its action happens once
 	Shown   api.Shown // the state that the form was rendered for
 }
 
@@ -101,8 +104,9 @@ func LoginWithNotice(w io.Writer, problem string, notice *plan.StartNotice) erro
 
 // Confirm writes the page that says what an action will do, and asks for a confirmation.
 func Confirm(w io.Writer, v View, a Action) error {
-	a.For = cmp.Or(a.For, map[string]string{MaintenanceOn: "1h", Mute: "24h"}[a.Kind]) // the initial selection
-	return render(w, "confirm.html", confirmation{v, a})
+	c := confirmation{v, a}
+	c.Action.For = cmp.Or(a.For, c.usualDuration())
+	return render(w, "confirm.html", c)
 }
 
 // render executes a template, and writes nothing if that fails.

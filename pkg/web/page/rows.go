@@ -145,6 +145,9 @@ func (v View) serviceFields(s status.Service) []field {
 			add("Cache", c.State+": "+c.Reason, true)
 		}
 	}
+	if v.mayAct() && s.Holder == v.Node && len(v.Peers()) > 0 {
+		add("Failover drill", "use the page of another node, because the drill takes this one out of use", false)
+	}
 	if a := availability.Of.Of(s.Extra); a != nil {
 		add("Available", a.Text(v.Now), false)
 	}

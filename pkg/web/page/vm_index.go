@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/text/cases"
+
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/status"
@@ -186,7 +188,7 @@ func (index *vmIndex) selection(q Query) []*vm {
 	if q.Search == "" && q.Show == "" {
 		return candidates
 	}
-	search := strings.ToLower(q.Search)
+	search := searchForm(q.Search)
 	var found []*vm
 	for _, m := range candidates {
 		if m.passes(q.Show) && m.matches(search) {
@@ -210,8 +212,13 @@ func (m *vm) passes(filter string) bool {
 	return true
 }
 
-// matches reports whether the VM has the ID, or its name or that of its host contains the search, which is in lower case.
+// matches reports whether the VM has the ID, or its name or that of its host contains the search, which is in searchForm.
 func (m *vm) matches(search string) bool {
-	contains := func(name string) bool { return strings.Contains(strings.ToLower(name), search) }
+	contains := func(name string) bool { return strings.Contains(searchForm(name), search) }
 	return contains(m.Name) || contains(m.machine) || strconv.Itoa(m.ID) == search
+}
+
+// searchForm returns a text without what a reader can't see or does not type: repeated spaces, and the case of letters.
+func searchForm(text string) string {
+	return cases.Fold().String(strings.Join(strings.Fields(text), " "))
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 	}
 	if a.Shown == (api.Shown{}) {
 		a.Shown = shownOf(state, service)
-	} else if err := requests.CheckShown(state, requestOf(*a, 0)); err != nil { // keeponed checks it again
+	} else if err := requests.CheckShown(state, requestOf(*a)); err != nil { // keeponed checks it again
 		return err
 	}
 	switch a.Kind {
@@ -78,6 +79,9 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 		a.Text = fmt.Sprintf("Service %s stops on %s, releases its volume, and starts on another node. Its users wait meanwhile.", service, from)
 	case page.Drain:
 		a.Text = fmt.Sprintf("All services move off %[1]s. It stays a member and votes. It runs no service until you undrain it.", node)
+		if seen.view.Cloud.IsExpected {
+			a.Text += fmt.Sprintf(" Its VMs stay there, and keep running. `keepone drain %s --guests` migrates them too.", node)
+		}
 	case page.Undrain:
 		a.Text = fmt.Sprintf("%s may run services again.", node)
 	case page.PowerOn:
@@ -121,15 +125,16 @@ var requestKinds = map[string]core.RequestKind{
 	page.MaintenanceOn: core.RequestMaintenance, page.MaintenanceOff: core.RequestMaintenanceOff, page.DrillFailover: core.RequestFailover,
 }
 
-func requestOf(a page.Action, lasts time.Duration) api.Request {
+func requestOf(a page.Action) api.Request {
 	return api.Request{
-		Kind: requestKinds[a.Kind], Service: core.ServiceName(a.Service), Node: core.NodeName(a.Node), For: lasts, Drill: a.Kind == page.DrillFailover, Shown: a.Shown,
+		Kind: requestKinds[a.Kind], Service: core.ServiceName(a.Service), Node: core.NodeName(a.Node), For: durationOf(a), Drill: a.Kind == page.DrillFailover, Shown: a.Shown,
 	}
 }
 
 // actionOf reads an action from a request.
 func actionOf(r *http.Request) (a page.Action, known bool) {
 	a = page.Action{Kind: r.PathValue("kind"), Service: r.FormValue("service"), Node: r.FormValue("node"), For: r.FormValue("for"), Reason: r.FormValue("reason")}
+	a.Form = core.Truncate(r.PostFormValue("form"), maxToken)
 	epoch, _ := strconv.ParseUint(r.FormValue("epoch"), 10, 64) // 0 is not compared
 	event, _ := strconv.ParseUint(r.FormValue("event"), 10, 64)
 	a.ID, a.Shown = r.FormValue("id"), api.Shown{Holder: core.NodeName(r.FormValue("holder")), Epoch: core.Epoch(epoch), Event: event}
@@ -138,13 +143,27 @@ func actionOf(r *http.Request) (a page.Action, known bool) {
 
 // confirm shows what an action will do.
 func (s *Server) confirm(w http.ResponseWriter, r *http.Request) {
-	s.withAction(w, r, func(who visitor, seen clusterView, a page.Action) {
-		s.write(w, http.StatusOK, func(w io.Writer) error { return page.Confirm(w, s.viewFor(who, seen), a) })
+	s.withAction(w, r, func(who visitor, a page.Action) {
+		seen, err := s.prepare(r.Context(), who, &a)
+		if err != nil {
+			refused := refusal(err, seen)
+			refused.ended = time.Now()
+			s.actions.put(who.token, refused)
+			http.Redirect(w, r, "/", http.StatusSeeOther)
+			return
+		}
+		s.writeForm(w, http.StatusOK, s.viewFor(who, seen), a)
 	})
 }
 
-// withAction calls f with an action that the visitor may start now. Otherwise it shows the reason.
-func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visitor, clusterView, page.Action)) {
+// writeForm sends a form with a new ID.
+func (s *Server) writeForm(w http.ResponseWriter, status int, v page.View, a page.Action) {
+	a.Form = rand.Text()
+	s.write(w, status, func(w io.Writer) error { return page.Confirm(w, v, a) })
+}
+
+// withAction calls f with the action of a request, if the visitor is logged in.
+func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visitor, page.Action)) {
 	who, err := s.visitorOf(r)
 	if err != nil {
 		s.refuseVisitor(w, r, err)
@@ -155,58 +174,88 @@ func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visit
 		http.NotFound(w, r)
 		return
 	}
-	seen, err := s.watcher.poll(r.Context(), who.token)
-	if err == nil && who.Role != web.RoleOperate {
-		err = fmt.Errorf("%s may only view: this needs a token with the role operate", who.Name)
-	}
-	if err == nil {
-		err = s.describe(r.Context(), seen, &a)
-	}
-	if err != nil {
-		s.actions.put(who.token, notice{text: "Refused: " + sentence(err.Error()), refused: true, ended: time.Now(), outline: seen.outline()})
-		http.Redirect(w, r, "/", http.StatusSeeOther)
-		return
-	}
-	f(who, seen, a)
+	f(who, a)
 }
 
-// do starts an action that was confirmed, and shows the page with its result or progress.
+// prepare completes an action. It returns an error unless the visitor may start it now.
+func (s *Server) prepare(ctx context.Context, who visitor, a *page.Action) (clusterView, error) {
+	seen, err := s.watcher.poll(ctx, who.token)
+	switch {
+	case err != nil:
+		return seen, err
+	case who.Role != web.RoleOperate:
+		return seen, fmt.Errorf("%s may only view: this needs a token with the role operate", who.Name)
+	}
+	return seen, s.describe(ctx, seen, a)
+}
+
+func refusal(err error, seen clusterView) notice {
+	return notice{text: "Refused: " + sentence(err.Error()), refused: true, outline: seen.outline()}
+}
+
+// do starts an action that was confirmed, and shows the page with its result or progress. A form that is sent again, as by a
+// double click, gets the result of the first time.
 func (s *Server) do(w http.ResponseWriter, r *http.Request) {
-	s.withAction(w, r, func(who visitor, seen clusterView, a page.Action) {
-		lasts, problem := time.Duration(0), ""
-		if a.Kind == page.MaintenanceOn || a.Kind == page.Mute {
-			var err error
-			if lasts, err = terminal.ParseDuration(a.For); err != nil || lasts <= 0 {
-				problem = "This needs a duration, such as 2h."
+	s.withAction(w, r, func(who visitor, a page.Action) {
+		key := formKey{token: who.token}
+		if who.Role == web.RoleOperate { // a viewer could fill the list
+			key.form = a.Form
+		}
+		sent, isNew := s.actions.submit(key, notice{text: "In progress: " + titleOf(a)})
+		if isNew {
+			// The second click cancels the first request.
+			seen, err := s.prepare(context.WithoutCancel(r.Context()), who, &a)
+			a.Problem = problemOfForm(a, strings.TrimSpace(r.PostFormValue("confirm")))
+			switch {
+			case err != nil:
+				s.actions.finish(sent, refusal(err, seen))
+			case a.Problem != "":
+				s.actions.finish(sent, notice{text: a.Problem, refused: true})
+				s.writeForm(w, http.StatusUnprocessableEntity, s.viewFor(who, seen), a)
+				s.actions.put(who.token, notice{ended: time.Now()}) // the form shows the problem
+				return
+			default:
+				s.actions.start(sent, func(say func(string)) notice { return s.run(who.token, a, say) })
 			}
 		}
-		if typed := strings.TrimSpace(r.PostFormValue("confirm")); a.Type != "" && typed != a.Type {
-			problem = fmt.Sprintf("Nothing was done. To confirm, type %s.", a.Type)
-		} else if typed == "" {
-			problem = "Nothing was done, because it was not confirmed."
-		}
-		a.Problem = problem
-		if problem != "" {
-			s.write(w, http.StatusUnprocessableEntity, func(w io.Writer) error { return page.Confirm(w, s.viewFor(who, seen), a) })
-			return
-		}
-		done, free := s.actions.start(who.token, notice{text: "In progress: " + titleOf(a)}, func(say func(string)) notice {
-			result := s.carryOut(who.token, a, lasts, func(text string) { say("In progress: " + titleOf(a) + ": " + sentence(text)) })
-			after, _ := s.watcher.pollAfter(s.ctx, who.token, time.Now()) // without it, the next poll would clear the result
-			result.outline = after.outline()
-			return result
-		})
-		if free {
-			select {
-			case <-done:
-			case <-time.After(answerWait):
-			case <-r.Context().Done():
-			}
-		} else {
-			s.actions.put(who.token, notice{text: "Refused: too many actions are in progress on this node.", refused: true, ended: time.Now()})
+		select {
+		case <-sent.finished:
+		case <-time.After(answerWait):
+		case <-r.Context().Done():
 		}
 		http.Redirect(w, r, "/", http.StatusSeeOther)
 	})
+}
+
+// problemOfForm returns why a form is not complete, or "". typed is the visitor's confirmation.
+func problemOfForm(a page.Action, typed string) string {
+	needsDuration := a.Kind == page.MaintenanceOn || a.Kind == page.Mute
+	switch {
+	case a.Type != "" && typed != a.Type:
+		return fmt.Sprintf("Nothing was done. To confirm, type %s.", a.Type)
+	case typed == "":
+		return "Nothing was done, because it was not confirmed."
+	case needsDuration && durationOf(a) <= 0:
+		return "This needs a duration, such as 2h."
+	}
+	return ""
+}
+
+// durationOf returns how long maintenance mode or a mute is to last, or 0.
+func durationOf(a page.Action) time.Duration {
+	lasts, err := terminal.ParseDuration(a.For)
+	if err != nil || (a.Kind != page.MaintenanceOn && a.Kind != page.Mute) {
+		return 0
+	}
+	return lasts
+}
+
+// run carries out an action, and returns its result with the state that has followed.
+func (s *Server) run(token string, a page.Action, say func(string)) notice {
+	result := s.carryOut(token, a, func(text string) { say("In progress: " + titleOf(a) + ": " + sentence(text)) })
+	after, _ := s.watcher.pollAfter(s.ctx, token, time.Now()) // without it, the next poll would clear the result
+	result.outline = after.outline()
+	return result
 }
 
 func titleOf(a page.Action) string {
@@ -214,7 +263,7 @@ func titleOf(a page.Action) string {
 }
 
 // carryOut sends an action to keeponed, and returns its result.
-func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say func(string)) notice {
+func (s *Server) carryOut(token string, a page.Action, say func(string)) notice {
 	ctx, cancel := context.WithTimeout(s.ctx, actionTimeout)
 	defer cancel()
 	onLine := func(line json.RawMessage) {
@@ -237,9 +286,9 @@ func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say 
 		}
 		return notice{text: fmt.Sprintf("%s. %s", volume.RestoreDrillDone(drilled, core.ServiceName(a.Service)), volume.RestoreDrillText(drilled))}
 	}
-	method, ask := api.MethodRequest, any(requestOf(a, lasts))
+	method, ask := api.MethodRequest, any(requestOf(a))
 	if a.Kind == page.Mute || a.Kind == page.Unmute {
-		method, ask = api.MethodMute, api.Mute{ID: a.ID, For: lasts}
+		method, ask = api.MethodMute, api.Mute{ID: a.ID, For: durationOf(a), ShownEvent: a.Shown.Event}
 	}
 	if a.Kind == page.PowerOn {
 		method, ask = api.MethodPowerOn, api.PowerOn{Machine: core.NodeName(a.Node)}

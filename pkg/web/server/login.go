@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/web"
 	"github.com/keepone-ha/keepone/pkg/web/page"
@@ -28,13 +29,15 @@ const (
 	userTimeout = 10 * time.Second
 )
 
-// guests limits the rate of failed logins. A token has 130 random bits, so the limits only save work.
+// failedLogins limits the rate of failed logins. A token has 130 random bits, so the limits only save work.
 type failedLogins struct {
 	mu     sync.Mutex
 	began  time.Time
 	all    int
 	failed map[netip.Prefix]int
 	known  map[[sha256.Size]byte]known // tokens that were valid once, by their hashes: no limit applies to them
+	// ended contains why each cookie was refused in this period. A browser sends it with every request, and that is no guess.
+	ended map[[sha256.Size]byte]notLoggedInError
 }
 
 // known is the owner of a token.
@@ -44,7 +47,7 @@ type known struct {
 }
 
 const (
-	vmPeriod      = time.Minute
+	loginPeriod   = time.Minute
 	maxFailed     = 300 // in one period
 	maxFailedFrom = 10  // per address
 	maxKnown      = 1000
@@ -57,16 +60,17 @@ const (
 func (g *failedLogins) wait(from netip.Prefix, token string, now time.Time) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if since := now.Sub(g.began); since >= vmPeriod || since < 0 {
+	if since := now.Sub(g.began); since >= loginPeriod || since < 0 {
 		g.began, g.all = now, 0
 		g.failed = map[netip.Prefix]int{}
+		g.ended = map[[sha256.Size]byte]notLoggedInError{}
 	}
 	_, isKnown := g.known[sha256.Sum256([]byte(token))]
 	hasAttemptsLeft := g.all < maxFailed && g.failed[from] < maxFailedFrom
 	if isKnown || hasAttemptsLeft {
 		return 0
 	}
-	return g.began.Add(vmPeriod).Sub(now)
+	return g.began.Add(loginPeriod).Sub(now)
 }
 
 // recent returns the owner of a token that keeponed has just checked.
@@ -84,6 +88,24 @@ func (g *failedLogins) refused(from netip.Prefix, token string) {
 	delete(g.known, sha256.Sum256([]byte(token)))
 	g.all++
 	g.failed[from]++
+}
+
+// whyEnded returns why a cookie was refused in this period, or "".
+func (g *failedLogins) whyEnded(cookie string, now time.Time) notLoggedInError {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if now.Sub(g.began) >= loginPeriod {
+		return ""
+	}
+	return g.ended[sha256.Sum256([]byte(cookie))]
+}
+
+func (g *failedLogins) noteEnded(cookie string, why notLoggedInError) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.ended) < maxFailed {
+		g.ended[sha256.Sum256([]byte(cookie))] = why
+	}
 }
 
 // checkAgain makes the next request of each visitor wait for keeponed's check.
@@ -144,7 +166,7 @@ func (s *Server) check(ctx context.Context, from netip.Prefix, token string) (we
 	err := s.daemon.Call(ctx, token, web.MethodUser, struct{}{}, nil, &user)
 	if rpc.IsRefused(err) {
 		s.failedLogins.refused(from, token)
-		return web.User{}, notLoggedInError(sentence(err.Error()))
+		return web.User{}, notLoggedInError(terminal.Sentence(err.Error()))
 	}
 	if err == nil {
 		s.failedLogins.accepted(token, user, time.Now())
@@ -164,7 +186,14 @@ func (s *Server) visitorOf(r *http.Request) (visitor, error) {
 	if err != nil || cookie.Value == "" {
 		return visitor{}, notLoggedInError("")
 	}
+	if why := s.failedLogins.whyEnded(cookie.Value, time.Now()); why != "" {
+		return visitor{}, why
+	}
+	mayTry := s.failedLogins.wait(addressOf(r), cookie.Value, time.Now()) == 0
 	user, err := s.check(r.Context(), addressOf(r), cookie.Value)
+	if why, isRefused := errors.AsType[notLoggedInError](err); isRefused && mayTry {
+		s.failedLogins.noteEnded(cookie.Value, why)
+	}
 	return visitor{user, cookie.Value}, err
 }
 
@@ -210,7 +239,7 @@ func (s *Server) beginSession(w http.ResponseWriter, r *http.Request, secret str
 	var made web.LoggedIn
 	err := s.daemon.Call(ctx, secret, web.MethodLogIn, ask, nil, &made)
 	if rpc.IsRefused(err) {
-		return visitor{}, notLoggedInError(sentence(err.Error()))
+		return visitor{}, notLoggedInError(terminal.Sentence(err.Error()))
 	}
 	if err != nil {
 		return visitor{}, err
@@ -258,7 +287,7 @@ func (s *Server) endSession(r *http.Request) error {
 // refuseVisitor shows the login page, with the reason.
 func (s *Server) refuseVisitor(w http.ResponseWriter, r *http.Request, reason error) {
 	if rpc.IsRefused(reason) { // the session has ended on another node while its check was cached here
-		reason = notLoggedInError(sentence(reason.Error()))
+		reason = notLoggedInError(terminal.Sentence(reason.Error()))
 	}
 	status, problem := http.StatusServiceUnavailable, s.noAnswer(reason)
 	if why, ok := reason.(notLoggedInError); ok { //nolint:errorlint // check returns it unwrapped

@@ -41,3 +41,16 @@ func TestTokenInACookieIsReplacedByASession(t *testing.T) {
 		t.Errorf("%s, %v", answer.Status, cookies)
 	}
 }
+
+func TestEndedSessionDoesNotBlockALogin(t *testing.T) {
+	s := newSite(t)
+	ann := s.logIn("127.0.0.1", "ann")
+	s.daemon.change(func() { s.daemon.revoked = true })
+	s.server.failedLogins.checkAgain()
+	for range 3 * maxFailedFrom {
+		if _, text := s.ask(ann, "/", nil); !strings.Contains(text, "This token is not valid.") {
+			t.Fatal(text)
+		}
+	}
+	s.logIn("127.0.0.1", "bob")
+}

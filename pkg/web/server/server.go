@@ -71,6 +71,7 @@ type Server struct {
 func New(o Options) *Server {
 	s := &Server{node: o.Node, daemon: o.Daemon, log: o.Log, slots: slots{most: maxRequests, mostFrom: maxRequestsFrom}}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.actions.newest, s.actions.forms = map[string]*notice{}, map[formKey]*submission{}
 	s.watcher = newWatcher(s.ctx, o)
 	s.streams = streams{
 		server: s, slots: slots{most: maxStreams, mostFrom: maxStreamsFrom}, added: make(chan struct{}, 1), open: map[string]map[*stream]bool{},
@@ -162,7 +163,7 @@ func (s *Server) document(w http.ResponseWriter, r *http.Request) {
 // viewFor returns what a visitor sees.
 func (s *Server) viewFor(who visitor, seen clusterView) page.View {
 	v, n := seen.view, s.actions.of(who.token, seen)
-	v.User, v.Now = page.User{Name: who.Name, Role: who.Role, Pass: who.Pass}, time.Now()
+	v.User, v.Now = page.User{Name: who.Name, Role: who.Role, Pass: who.Pass, NeedsToken: who.NeedsToken}, time.Now()
 	v.Notice, v.Refused = n.text, n.refused
 	return v
 }

@@ -288,7 +288,7 @@ func TestGuessing(t *testing.T) {
 	s.logIn("127.0.0.2", "ann")
 }
 
-func TestVMsInTotal(t *testing.T) {
+func TestFailedLoginsInTotal(t *testing.T) {
 	var g failedLogins
 	now := time.Now()
 	for i := range maxFailed {
@@ -299,10 +299,10 @@ func TestVMsInTotal(t *testing.T) {
 		g.refused(from, "x")
 	}
 	other := netip.MustParsePrefix("10.9.9.9/32")
-	if wait := g.wait(other, "x", now.Add(time.Second)); wait != vmPeriod-time.Second {
+	if wait := g.wait(other, "x", now.Add(time.Second)); wait != loginPeriod-time.Second {
 		t.Errorf("wait %s", wait)
 	}
-	if wait := g.wait(other, "x", now.Add(vmPeriod)); wait != 0 {
+	if wait := g.wait(other, "x", now.Add(loginPeriod)); wait != 0 {
 		t.Errorf("after the period: wait %s", wait)
 	}
 }

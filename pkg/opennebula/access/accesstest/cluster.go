@@ -54,7 +54,7 @@ func (c answeredAtOnce) Propose(ctx context.Context, command core.Command) (core
 		requests := append([]core.Request(nil), s.Requests...)
 		for i := range requests {
 			if requests[i].State == core.RequestOpen {
-				requests[i].State, requests[i].Answer = core.RequestDone, "n3 is empty and on standby"
+				requests[i].State, requests[i].Answer = core.RequestDone, "n3 runs no service, and is on standby"
 			}
 		}
 		s.Requests = requests

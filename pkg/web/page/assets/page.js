@@ -107,13 +107,25 @@ async function moveOn(stillLost) {
   const pages = [...document.querySelectorAll("#peers a")].map((link) => link.href);
   const answers = (page) => fetch(page + "alive", { mode: "no-cors", cache: "no-store", signal: AbortSignal.timeout(3000) }).then(() => page);
   const page = await Promise.any(pages.map(answers)).catch(() => null);
-  if (page && stillLost()) location.assign(withPass(page, document.body.dataset.node));
+  if (!stillLost()) return;
+  if (page) location.assign(withPass(page, document.body.dataset.node));
+  else offerPeers();
+}
+
+// offerPeers shows the links to the other nodes in the banner. A script can't tell a node that is off from a certificate that
+// the browser does not trust, and only a person can accept one.
+function offerPeers() {
+  const note = document.getElementById("untrusted");
+  const links = [...document.querySelectorAll("#peers a")].map((link) => Object.assign(document.createElement("a"), { href: link.href, text: link.text }));
+  if (!note.hidden || links.length === 0) return;
+  note.querySelector("span").replaceChildren(...links.flatMap((link, i) => i === 0 ? [link] : [" or ", link]));
+  note.hidden = false;
 }
 
 const withPass = (page, from) => `${page}#${new URLSearchParams({ pass: document.getElementById("live").dataset.pass, from })}`;
 
 document.addEventListener("click", (event) => {
-  const link = event.target.closest("#peers a");
+  const link = event.target.closest("#peers a, #untrusted a");
   if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
   location.assign(withPass(link.href, ""));
@@ -153,6 +165,7 @@ function follow(path) {
     failed = false;
     pause = 1_000;
     banner.hidden = true;
+    document.getElementById("untrusted").hidden = true;
     document.documentElement.classList.remove("stale");
     document.title = document.getElementById("live").dataset.title;
     document.getElementById("updates").textContent = "This page updates itself.";
