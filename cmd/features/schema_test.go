@@ -3,6 +3,7 @@ package features
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"os"
 	"reflect"
 	"regexp"
@@ -152,6 +153,12 @@ func (s *source) objectSchema(of reflect.Type) *schema {
 	object := &schema{Type: "object", Properties: map[string]*schema{}}
 	for field := range of.Fields() {
 		name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if field.Anonymous && name == "" { // JSON has its fields in its place
+			embedded := s.objectSchema(field.Type)
+			maps.Copy(object.Properties, embedded.Properties)
+			object.Required = append(object.Required, embedded.Required...)
+			continue
+		}
 		if !field.IsExported() || name == "-" {
 			continue
 		}

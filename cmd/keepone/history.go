@@ -27,7 +27,10 @@ func fetchHistory(ctx context.Context, c *console.Console, service string, limit
 	if err != nil {
 		return report.History{}, err
 	}
-	return report.NewHistory(snapshot.State.History, core.ServiceName(service), limit), nil
+	h := report.NewHistory(snapshot.State.History, core.ServiceName(service), limit)
+	start, _ := snapshot.State.HistoryStart()
+	h.GoneUntil = start.Wall
+	return h, nil
 }
 
 func historyCommand(c *console.Console) *cobra.Command {
@@ -64,6 +67,9 @@ func historyCommand(c *console.Console) *cobra.Command {
 			at, _ := time.Parse(time.RFC3339, e.At) // an event without a time counts as old
 			return at
 		})
+		if isCutShort(len(h.Events), limit, since, h.GoneUntil) {
+			h.GoneUntil = time.Time{}
+		}
 		return result{value: h, text: func(w io.Writer, s terminal.Style) error { return report.HistoryText(w, h, s) }}, err
 	})
 	cmd.Flags().StringVar(&service, "service", "", "only show the events of this `service`")
@@ -85,7 +91,15 @@ func listIncidents(ctx context.Context, c *console.Console, service string, sinc
 	}
 	list := notify.NewIncidentList(snapshot, status.NewStatus(snapshot, c.Views), core.ServiceName(service), 0)
 	list.Incidents = newestSince(list.Incidents, since, limit, func(one notify.Incident) time.Time { return one.Began })
+	if isCutShort(len(list.Incidents), limit, since, list.GoneUntil) {
+		list.GoneUntil = time.Time{}
+	}
 	return result{value: list, text: func(w io.Writer, style terminal.Style) error { return notify.IncidentsText(w, list, style) }}, nil
+}
+
+// isCutShort reports whether the flags end a list before it reaches the entries that are no longer stored.
+func isCutShort(length, limit int, since, goneUntil time.Time) bool {
+	return (limit > 0 && length == limit) || since.After(goneUntil)
 }
 
 // availabilitySummary returns the result of `keepone history --summary`.

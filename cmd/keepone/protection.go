@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 func vmListCommand(c *console.Console) *cobra.Command {
@@ -88,7 +89,15 @@ func queryProtection(ctx context.Context, c *console.Console, request opennebula
 	defer cancel()
 	var reports []opennebula.ProtectionReport
 	err := c.Await(ctx, "OpenNebula and its hosts", opennebula.MethodProtection, request, nil, &reports)
-	return reports, err
+	if err != nil || request.OnlyHosts {
+		return reports, err
+	}
+	snapshot, err := c.Snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	st := status.NewStatus(snapshot, c.Views)
+	return opennebula.UpdateVMs(reports, snapshot, &st), nil
 }
 
 func hasUnknown(reports []opennebula.ProtectionReport) bool {

@@ -29,7 +29,6 @@ func (e *ApplyError) Unwrap() error { return e.Err }
 
 // Limits of what State keeps.
 const (
-	maxEvents   = 512
 	maxFences   = 64
 	maxRequests = 64
 	maxFailures = 64 // per service; no sensible back-off allows more within a window

@@ -42,7 +42,7 @@ func TestBounds(t *testing.T) {
 	s.Spec.Fencing = policies["both"] // one proof alone does not end the grant, so it must be kept
 	s = apply(t, s, offProofB, AddRequest{RequestKind: RequestDrain, Node: "c"})
 	first := lastFenceID(s)
-	for i := range 3 * maxEvents {
+	for i := range 3 * MaxEvents {
 		s = apply(t, s, BlockService{Service: "two", Reason: string(rune('a' + i%26))})
 	}
 	for range 2 * maxFences {
@@ -54,7 +54,7 @@ func TestBounds(t *testing.T) {
 			}
 		}
 	}
-	if len(s.History) > maxEvents || len(s.Fences) > maxFences+2*len(s.Nodes) || len(s.Requests) > maxRequests {
+	if len(s.History) > MaxEvents || len(s.Fences) > maxFences+2*len(s.Nodes) || len(s.Requests) > maxRequests {
 		t.Errorf("not bounded: %d events, %d fences, %d requests", len(s.History), len(s.Fences), len(s.Requests))
 	}
 	if s.Fences[0].ID != first || len(s.proofs("b1")) != 1 {

@@ -32,7 +32,7 @@ func Check(prev State, e Entry, next State) error {
 			fail("I2: %s was removed with epoch %d", name, before.Epoch)
 		}
 	}
-	if len(next.History) > maxEvents && (!hasCursor(next) || len(next.History) > maxUnread) {
+	if len(next.History) > MaxEvents && (!hasCursor(next) || len(next.History) > maxUnread) {
 		fail("history is not bounded: %d events", len(next.History))
 	}
 	return errors.Join(broken...)

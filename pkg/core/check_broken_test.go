@@ -38,7 +38,7 @@ func TestCheckNoticesEachBrokenGuarantee(t *testing.T) {
 		"epoch goes back":   {vacated, release, withService(vacated, func(svc *Service) { svc.Epoch = 0 }), "I2: epoch"},
 		"grant is outdated": {running, release, withService(running, func(svc *Service) { svc.Epoch++ }), "below the newest"},
 		"service is gone":   {vacated, release, without(vacated), "was removed"},
-		"history grows":     {running, release, changed(running, func(s *State) { s.History = make([]Event, maxEvents+1) }), "not bounded"},
+		"history grows":     {running, release, changed(running, func(s *State) { s.History = make([]Event, MaxEvents+1) }), "not bounded"},
 		"history grows despite a cursor": {running, release, changed(running, func(s *State) {
 			s.History, s.Deliveries = make([]Event, maxUnread+1), map[string]Delivery{"phone": {}}
 		}), "not bounded"},

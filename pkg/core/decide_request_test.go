@@ -105,7 +105,7 @@ func TestAnswerToADrain(t *testing.T) {
 		"no candidate":     expect("one, which no other node can take over", onlyBMayHold),
 		"Pacemaker":        expect("one, which the cluster manager has to move", underPacemaker),
 		"maintenance mode": expect("open: waits until maintenance mode is off", inMaintenance),
-		"moved":            expect("done: b is empty", runsOnC),
+		"moved":            expect("done: b runs no service", runsOnC),
 		"undrained":        expect("failed: undrained", commit(AddRequest{RequestKind: RequestUndrain, Node: "b"})),
 	}, commit(drainB))
 }

@@ -22,6 +22,7 @@ type Event struct {
 	Reason  string
 	Phases  *Phases     `json:",omitempty"`
 	Facts   *EventFacts `json:",omitempty"` // nil for an event from before level 20
+	Repeats *Repeats    `json:",omitempty"` // of the first event of a Disturbance, from LevelSafeDefaults on
 }
 
 // EventKind is the kind of an event.

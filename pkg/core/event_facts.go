@@ -1,6 +1,9 @@
 package core
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // EventFacts is what an event means to programs, beside the sentence in its reason. The history stores facts from
 // level 20 on. They are shared between States, and must not be changed.
@@ -20,6 +23,8 @@ type EventFacts struct {
 
 	Command string `json:",omitempty"` // of a repair. If there are VMs, it was run for each of them
 	VMs     []int  `json:",omitempty"` // at most MaxEventVMs
+	// Affected lists the VMs that were down with a host or after a crash. It needs LevelSafeDefaults.
+	Affected []AffectedVM `json:",omitempty"`
 
 	Alert    string   `json:",omitempty"` // the kind of problem that has begun or ended
 	Severity Severity `json:",omitempty"` // of that problem
@@ -29,8 +34,21 @@ type EventFacts struct {
 	Detail  string `json:",omitempty"` // such as the error of another program
 }
 
-// MaxEventVMs limits the size of an event.
-const MaxEventVMs = 1000
+// AffectedVM is a VM that has been down.
+type AffectedVM struct {
+	ID    int
+	Name  string `json:",omitempty"`
+	Since Time   `json:",omitempty"` // when it was last known to run
+	Ran   Time   `json:",omitempty"` // when it ran again. 0: it is still down
+	Host  string `json:",omitempty"` // in OpenNebula, on which it ran again
+}
+
+// These limit the size of an event.
+const (
+	MaxEventVMs     = 1000
+	MaxAffectedVMs  = 200
+	maxAffectedName = 40 // bytes
+)
 
 // What identifies what happened, more precisely than EventKind. A feature can add a value without a new level.
 // The package history lists and explains all values.
@@ -121,6 +139,11 @@ func (f *EventFacts) truncated() *EventFacts {
 		*text = Truncate(*text, MaxText)
 	}
 	cut.VMs = cut.VMs[:min(len(cut.VMs), MaxEventVMs)]
+	cut.Affected = slices.Clone(cut.Affected[:min(len(cut.Affected), MaxAffectedVMs)])
+	for i, vm := range cut.Affected {
+		cut.Affected[i].Name = Truncate(vm.Name, maxAffectedName)
+		cut.Affected[i].Host = Truncate(vm.Host, maxKey)
+	}
 	return &cut
 }
 

@@ -21,6 +21,8 @@ func LevelOf(c Command) int {
 		return levelIf(c.OperationKind == OperationLeave, LevelSafeDefaults)
 	case Contained:
 		return levelIf(c.SharesWritten, LevelSafeDefaults)
+	case SetRow:
+		return levelIf(c.Facts != nil && len(c.Facts.Affected) > 0, LevelSafeDefaults)
 	case NoteDatabase:
 		return LevelSafeDefaults
 	}

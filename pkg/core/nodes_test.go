@@ -22,7 +22,7 @@ func TestMachines(t *testing.T) {
 	host := OrderFence{Node: "kvm7", BootID: newestRequest(s).BootID, Executor: "a", WholeNode: true}
 	s = apply(t, s, host)
 	s = apply(t, s, AddProof{Fence: lastFenceID(s), Proof: Proof{Kind: ProofBMCOff, BootID: host.BootID}})
-	for range 2 * maxEvents {
+	for range 2 * MaxEvents {
 		s = apply(t, s, AddEvent{EventKind: EventRepair, Node: "b", Reason: "repair"})
 	}
 	// An operator confirms much later that an earlier boot is gone. The present one has run on.

@@ -98,7 +98,8 @@ func (s *State) answerAfter(end LeaseEnd) (Event, bool) {
 // historyReaches reports whether no event since the given time has left the history.
 func (s *State) historyReaches(at Time) bool {
 	// A leader that has booted continues the cluster time of the last entry, so the time may be before all events.
-	return len(s.History) < maxEvents || s.History[0].At <= at
+	start, isTrimmed := s.HistoryStart()
+	return !isTrimmed || start.At <= at
 }
 
 // endedByFence reports whether the lease ended because the holder was being fenced, and not for lack

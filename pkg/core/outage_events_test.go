@@ -26,7 +26,7 @@ func TestOutageEndsWithTheFirstAnswer(t *testing.T) {
 	}
 	fullSince := func(at Time) step {
 		return func(x *situation) {
-			x.s.History = make([]Event, maxEvents)
+			x.s.History = make([]Event, MaxEvents)
 			x.s.History[0].At = at
 		}
 	}

@@ -52,7 +52,7 @@ func TestNoOutage(t *testing.T) {
 	for name, change := range map[string]func(*State, *LeaseEnd){
 		"still down": func(s *State, _ *LeaseEnd) { s.History = s.History[:1] },
 		"the history begins after it": func(s *State, _ *LeaseEnd) {
-			s.History = append(slices.Repeat([]Event{{At: s.History[1].At}}, maxEvents), s.History[1:]...)
+			s.History = append(slices.Repeat([]Event{{At: s.History[1].At}}, MaxEvents), s.History[1:]...)
 		},
 		"a later run ended": func(_ *State, end *LeaseEnd) { end.Epoch = 2 },
 		"a failover that counts it all": func(s *State, _ *LeaseEnd) {

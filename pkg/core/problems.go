@@ -33,7 +33,7 @@ func (c AddEvent) apply(n *nextState) error {
 const (
 	// minEventGap is the minimum time between two events about the same problem. It doubles with
 	// each event within eventGapWindow. A problem that comes and goes all the time then adds about
-	// fifteen events a day, and failovers remain visible in the history.
+	// fifteen events a day, which a full history only counts.
 	minEventGap    = 10 * time.Second
 	eventGapWindow = 24 * time.Hour
 )
@@ -45,6 +45,8 @@ type problemKey struct {
 	node    NodeName    // empty: every node
 	network bool        // the connection, not the storage
 }
+
+func problemKeyOf(e Event) problemKey { return problemKey{e.Service, e.Node, e.IsNetworkProblem()} }
 
 // isStorageOnNode reports whether the key is that of a service's storage on one node.
 func (k problemKey) isStorageOnNode() bool { return k.service != "" && k.node != "" && !k.network }
@@ -115,12 +117,15 @@ func (s *State) problemHistories(now Time) map[problemKey]problemHistory {
 		if e.Kind != EventProblem && e.Kind != EventResolved {
 			continue
 		}
-		key := problemKey{e.Service, e.Node, e.IsNetworkProblem()}
+		key := problemKeyOf(e)
 		history := histories[key]
 		history.open = e.Kind == EventProblem
 		history.last = e.At
 		if now.Sub(e.At) < eventGapWindow {
 			history.events++
+		}
+		if e.Repeats != nil && now.Sub(e.Repeats.RecentFrom) < eventGapWindow {
+			history.events += e.Repeats.Recent
 		}
 		histories[key] = history
 	}

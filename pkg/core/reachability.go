@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -111,8 +112,8 @@ func (v View) unreachedFor(node NodeName, service ServiceName) time.Duration {
 	}
 	var shortest time.Duration
 	hasWitness := false
-	for _, u := range v.otherUplinks(node, service) {
-		missed := max(u.Unreached, u.Address.Missed)
+	for other, u := range v.otherUplinks(node, service) {
+		missed := v.withoutGaps(max(u.Unreached, u.Address.Missed), node, other)
 		if missed < unreachedAfter {
 			return 0
 		}
@@ -125,6 +126,17 @@ func (v View) unreachedFor(node NodeName, service ServiceName) time.Duration {
 		return 0
 	}
 	return shortest
+}
+
+// withoutGaps returns the part of a silence since the last gap in the heartbeats of some nodes. During that gap the service may have
+// been paused, or the whole network may have been away.
+func (v View) withoutGaps(silence time.Duration, nodes ...NodeName) time.Duration {
+	for _, gap := range v.Gaps {
+		if slices.Contains(nodes, gap.Machine) {
+			silence = min(silence, gap.EndedAgo)
+		}
+	}
+	return silence
 }
 
 // reachesAddressUnlike returns a node that still reached the service's address long after this node had lost it, or "".

@@ -89,3 +89,6 @@ func (s *State) acceptsRequest(c AddRequest) bool {
 	)
 	return s.Level >= needed
 }
+
+// countsRepeats reports whether a full history counts repeated disturbances, keeps open problems, and records what it removes.
+func (s *State) countsRepeats() bool { return s.Level >= LevelSafeDefaults }

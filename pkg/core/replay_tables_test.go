@@ -87,7 +87,7 @@ func TestHistoryWaitsForTargets(t *testing.T) {
 		t.Errorf("%d events from %d, %+v", len(s.History), s.History[0].ID, s.Deliveries)
 	}
 	s = apply(t, s, NoteDelivery{Target: "phone", Event: s.NextID}, NoteDelivery{Target: "mail", Event: s.NextID})
-	if len(s.History) != maxEvents {
+	if len(s.History) != MaxEvents {
 		t.Errorf("%d events although every target has got them", len(s.History))
 	}
 }
@@ -122,8 +122,8 @@ func TestHeartbeatDelivery(t *testing.T) {
 	if got := s.Deliveries[HeartbeatTarget]; got.Failure != "refused" {
 		t.Errorf("%+v", got)
 	}
-	s = addEvents(t, s, maxEvents+10)
-	if got := s.Deliveries[HeartbeatTarget]; len(s.History) != maxEvents || got.Missed != 0 {
+	s = addEvents(t, s, MaxEvents+10)
+	if got := s.Deliveries[HeartbeatTarget]; len(s.History) != MaxEvents || got.Missed != 0 {
 		t.Errorf("%d events are kept, %+v", len(s.History), got)
 	}
 	s = apply(t, s, NoteDelivery{Target: HeartbeatTarget})

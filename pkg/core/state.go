@@ -22,6 +22,7 @@ type State struct {
 	Maintenance    Maintenance
 	Tokens         map[string]Token
 	History        []Event // limited, oldest first
+	Trimmed        Trimmed `json:",omitzero"` // see HistoryStart. From LevelSafeDefaults on
 	// only below level 15, see replay_tables.go
 	Deliveries map[string]Delivery `json:",omitempty"`
 	WebTokens  map[string]WebToken `json:",omitempty"`

@@ -38,8 +38,6 @@ type Cursor struct {
 const (
 	maxName = 32  // bytes
 	maxKey  = 256 // bytes
-	// maxUnread replaces maxEvents while a cursor has not passed the oldest events.
-	maxUnread = 1536
 )
 
 // tableLimits are the limits that depend on the level.
@@ -279,56 +277,4 @@ func (n *nextState) matchTablesToDocument() {
 			n.putRow(table, key, row)
 		}
 	}
-}
-
-// trimHistory removes old events. It keeps up to maxUnread while a cursor has not passed them.
-func (n *nextState) trimHistory() {
-	over := len(n.History) - maxEvents
-	if over <= 0 {
-		return
-	}
-	read := n.oldestDelivery()
-	for _, rows := range n.Tables {
-		for _, row := range rows {
-			if row.Cursor != nil {
-				read = min(read, row.Cursor.Event)
-			}
-		}
-	}
-	if unread := slices.IndexFunc(n.History[:over], func(e Event) bool { return e.ID > read }); unread >= 0 {
-		over = max(unread, len(n.History)-maxUnread)
-	}
-	if over <= 0 {
-		return
-	}
-	n.moveCursorsPast(n.History[:over])
-	n.moveDeliveriesPast(n.History[:over])
-	n.History = slices.Clone(n.History[over:])
-}
-
-// moveCursorsPast counts the removed events in each cursor that has not passed them. Such a row gets
-// a new version, so that a SetRow with the old count is refused.
-func (n *nextState) moveCursorsPast(removed []Event) {
-	version := n.TablesVersion + 1
-	for table, rows := range n.Tables {
-		for key, row := range rows {
-			if row.Cursor == nil {
-				continue
-			}
-			if moved := row.Cursor.past(removed); moved != *row.Cursor {
-				row.Cursor, row.Version = &moved, version
-				n.putRow(table, key, row)
-			}
-		}
-	}
-}
-
-// past returns the cursor moved past the removed events, with each one that it had not reached counted as missed.
-func (c Cursor) past(removed []Event) Cursor {
-	for _, e := range removed {
-		if e.ID > c.Event {
-			c = Cursor{Event: e.ID, Missed: c.Missed + 1}
-		}
-	}
-	return c
 }

@@ -139,7 +139,7 @@ func TestCursorHoldsHistory(t *testing.T) {
 		t.Error("the versions depend on the order of a map")
 	}
 	mustRefuse(t, s, late, ErrStale, "has changed")
-	if s = apply(t, s, move(s, "slow"), move(s, "slow too")); len(s.History) != maxEvents {
+	if s = apply(t, s, move(s, "slow"), move(s, "slow too")); len(s.History) != MaxEvents {
 		t.Errorf("%d events although no cursor needs them", len(s.History))
 	}
 }

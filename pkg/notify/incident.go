@@ -2,7 +2,9 @@ package notify
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/api"
@@ -17,6 +19,22 @@ import (
 type IncidentList struct {
 	Schema    int        `json:"schema"`
 	Incidents []Incident `json:"incidents"` // the oldest first
+	// incidents until this time are no longer stored. Missing if the list reaches back to the creation of the cluster
+	GoneUntil time.Time `json:"goneUntil,omitzero"`
+	// number of later incidents that were removed for lack of room, the most harmless ones first. Missing if there are none
+	Removed int `json:"removed,omitempty"`
+}
+
+// Gaps returns sentences about the incidents that are no longer stored, or "". Times are in a zone.
+func (l IncidentList) Gaps(zone *time.Location) string {
+	var sentences []string
+	if !l.GoneUntil.IsZero() {
+		sentences = append(sentences, "Incidents until "+l.GoneUntil.In(zone).Format("2006-01-02 15:04")+" are no longer stored.")
+	}
+	if l.Removed > 0 {
+		sentences = append(sentences, phrase.CountWith(l.Removed, "incident was", "incidents were")+" removed for lack of room, the most harmless ones first.")
+	}
+	return strings.Join(sentences, " ")
 }
 
 // Incident is one cause with all that followed from it, such as the loss of a node with its failover and its return.
@@ -28,9 +46,14 @@ type Incident struct {
 	Began time.Time    `json:"began"`
 	// what has not ended yet, such as "n2 is not back yet". Empty if the incident is over
 	Pending  string         `json:"pending"`
-	Messages []IncidentLine `json:"messages"` // what happened, in the words of the notifications. The oldest first
-	Down     []Downtime     `json:"down"`     // what users could not reach
-	Events   []uint64       `json:"events"`   // IDs, for "keepone explain"
+	Messages []IncidentLine `json:"messages"`          // what happened, in the words of the notifications. The oldest first
+	Down     []Downtime     `json:"down"`              // what users could not reach
+	Machines []Downtime     `json:"machines"`          // the nodes and hosts that were absent
+	VMs      []VMDowntime   `json:"vms"`               // each VM that was down with a host or after a crash
+	MoreVMs  int            `json:"moreVms,omitempty"` // number of further VMs that an old incident has counted. Missing if there are none
+	// how often a disturbance was recorded that comes and goes. Missing for other incidents
+	Times  int      `json:"times,omitempty"`
+	Events []uint64 `json:"events"` // IDs, for "keepone explain" while the history has them
 }
 
 // IncidentKind says how bad an incident is.
@@ -58,33 +81,77 @@ type Downtime struct {
 	Since   time.Time `json:"since"`
 	Seconds float64   `json:"seconds"` // so far, if it is open
 	AtMost  bool      `json:"atMost"`  // no node saw it begin, so it may have been shorter
-	Open    bool      `json:"open"`
-	Event   uint64    `json:"event"` // the event with its phases, or 0
+	// its end was not recorded, so it was longer. Missing otherwise
+	AtLeast bool `json:"atLeast,omitempty"`
+	Open    bool `json:"open"`
+	// it sums up several of the incident's "vms". Missing otherwise
+	IsOfVMs bool   `json:"ofVms,omitempty"`
+	Event   uint64 `json:"event"` // the event with its phases, or 0
+}
+
+// Length returns how long it has lasted.
+func (d Downtime) Length() time.Duration { return time.Duration(d.Seconds * float64(time.Second)) }
+
+// LengthText returns a phrase such as "up to 4.1 s".
+func (d Downtime) LengthText() string {
+	took := phrase.Spelled.Format(d.Length())
+	switch {
+	case d.Open && d.AtMost:
+		return "up to " + took + " so far"
+	case d.Open:
+		return took + " so far"
+	case d.AtLeast:
+		return "more than " + took
+	case d.AtMost:
+		return "up to " + took
+	}
+	return took
 }
 
 // Text returns a phrase such as "Front-end: down for 4.1 s".
-func (d Downtime) Text() string {
-	took := phrase.Spelled.Format(time.Duration(d.Seconds * float64(time.Second)))
-	if d.AtMost {
-		took = "up to " + took
-	}
-	if d.Open {
-		return d.What + ": down for " + took + " so far"
-	}
-	return d.What + ": down for " + took
+func (d Downtime) Text() string { return d.What + ": down for " + d.LengthText() }
+
+// endAt sets the length.
+func (d Downtime) endAt(until time.Time) Downtime {
+	d.Seconds = status.Seconds(max(0, until.Sub(d.Since)))
+	return d
 }
 
-// NewIncidentList returns the incidents in the history of a snapshot. status must be that of the snapshot. An empty service
-// means all services, and limit 0 all incidents.
+// VMDowntime is the time in which one VM was down. Its field "what" contains the name of the VM.
+type VMDowntime struct {
+	Downtime
+	Service string `json:"service"` // its front-end
+	ID      int    `json:"id"`
+	// the host on which keepone has started it again. Empty if it is still down, or has stayed off
+	RestartedOn string `json:"restartedOn"`
+}
+
+// Text returns a phrase such as "db (7): down for 4.1 s, restarted on n2".
+func (d VMDowntime) Text() string {
+	text := fmt.Sprintf("%s (%d): down for %s", d.What, d.ID, d.LengthText())
+	if d.RestartedOn != "" {
+		text += ", restarted on " + d.RestartedOn
+	}
+	return text
+}
+
+// NewIncidentList returns the incidents that are stored, or in the history of a snapshot. status must be that of the snapshot. An
+// empty service means all services, and limit 0 all incidents.
 func NewIncidentList(snapshot api.Snapshot, st status.Status, service core.ServiceName, limit int) IncidentList {
-	view := func() core.View { return snapshot.Facts.View }
-	w := &writer{State: snapshot.State, view: view, now: snapshot.Facts.Now, cachedStatus: &st}
-	list := IncidentList{Schema: status.Schema, Incidents: []Incident{}}
-	for _, one := range groupIncidents(w, history.DecodeAll(snapshot.State.History), snapshot.Facts.At) {
-		isOfOtherServices := service != "" && len(one.services) > 0 && !slices.Contains(one.services, service)
-		if !isOfOtherServices {
-			list.Incidents = append(list.Incidents, one.finish())
+	gaps := gapsOf(&snapshot.State)
+	list := IncidentList{Schema: status.Schema, Incidents: []Incident{}, GoneUntil: gaps.Before, Removed: gaps.Removed}
+	add := func(one Incident, services []core.ServiceName) {
+		if service == "" || len(services) == 0 || slices.Contains(services, service) {
+			list.Incidents = append(list.Incidents, one)
 		}
+	}
+	stored := readStored(&snapshot.State)
+	for _, one := range stored {
+		add(one.Incident, one.Services)
+	}
+	found := findIncidents(snapshot, st, stored)
+	for _, one := range append(found.single, countRepeats(found.repeats)...) {
+		add(one.finish(), one.services)
 	}
 	slices.SortStableFunc(list.Incidents, func(a, b Incident) int { return cmp.Compare(a.ID, b.ID) })
 	if limit > 0 && len(list.Incidents) > limit {
@@ -93,11 +160,44 @@ func NewIncidentList(snapshot api.Snapshot, st status.Status, service core.Servi
 	return list
 }
 
+// unstored is what the history has beyond the stored incidents.
+type unstored struct {
+	single  []*incident
+	repeats []repeated
+}
+
+func findIncidents(snapshot api.Snapshot, st status.Status, stored []storedIncident) unstored {
+	s := &snapshot.State
+	view := func() core.View { return snapshot.Facts.View }
+	w := &writer{State: *s, view: view, now: snapshot.Facts.Now, cachedStatus: &st}
+	isStored := map[uint64]bool{}
+	for _, one := range stored {
+		isStored[one.Incident.ID] = true
+		for _, id := range one.Incident.Events {
+			isStored[id] = true
+		}
+	}
+	repeats, others := separateRepeats(s.History)
+	return unstored{
+		single: slices.DeleteFunc(groupIncidents(w, others, snapshot.Facts.At), func(i *incident) bool {
+			wasRemoved := i.Pending == "" && slices.Max(i.Events) <= s.IncidentsCursor()
+			return isStored[i.firstEvent()] || wasRemoved
+		}),
+		repeats: slices.DeleteFunc(repeats, func(r repeated) bool {
+			return isStored[r.first().ID] || (r.isOver() && r.last().ID <= s.IncidentsCursor())
+		}),
+	}
+}
+
 // incident is an Incident while its parts are collected.
 type incident struct {
 	Incident
 	services []core.ServiceName
+	// isProblem means that it consists of problems with BMCs or the storage, whose events stay in the history until they end.
+	isProblem bool
 }
+
+func (i *incident) firstEvent() uint64 { return slices.Min(i.Events) }
 
 // stillDown is the Pending of an incident with an open Downtime.
 const stillDown = "Still down"
@@ -129,8 +229,7 @@ func (i *incident) addLine(r history.Record, text string) {
 }
 
 func (i *incident) addDowntime(d Downtime, until time.Time) {
-	d.Seconds = status.Seconds(max(0, until.Sub(d.Since)))
-	i.Down = append(i.Down, d)
+	i.Down = append(i.Down, d.endAt(until))
 	if d.Open {
 		i.Pending = stillDown
 	}
@@ -149,5 +248,7 @@ func (i *incident) finish() Incident {
 	out.Messages = append([]IncidentLine{}, slices.DeleteFunc(out.Messages, repeatsTitle)...)
 	slices.SortStableFunc(out.Messages, func(a, b IncidentLine) int { return a.At.Compare(b.At) })
 	out.Down = append([]Downtime{}, out.Down...)
+	out.Machines = append([]Downtime{}, out.Machines...)
+	out.VMs = append([]VMDowntime{}, out.VMs...)
 	return out
 }

@@ -28,7 +28,8 @@ type openProblem struct {
 type lostVMs struct {
 	*incident
 	down    Downtime
-	running int // number of VMs that have a Downtime already
+	running int          // number of VMs that have a Downtime already
+	ids     map[int]bool // of the VMs that the events have named
 }
 
 func (g *grouping) addSingle(r history.Record) {
@@ -43,7 +44,9 @@ func (g *grouping) addSingle(r history.Record) {
 	case core.EventVMs:
 		g.addVMs(r)
 	case core.EventCrash:
-		g.begin(IncidentWarning, r.Summary, r).addLine(r, w.sentence(r))
+		crash := g.begin(IncidentWarning, r.Summary, r)
+		crash.addLine(r, w.sentence(r))
+		crash.addAffectedVMs(r, Downtime{})
 	case core.EventMaintenance:
 		g.addMaintenance(r)
 	case core.EventProblem:
@@ -159,6 +162,7 @@ func (g *grouping) beginProblem(key problemKey, r history.Record, n note) {
 	p := g.unresolved[key]
 	if p == nil || !p.isOwn {
 		p = &openProblem{incident: g.begin(IncidentWarning, n.title, r), first: r, isOwn: true}
+		p.isProblem = r.Kind == core.EventProblem
 		g.unresolved[key] = p
 	}
 	if r.Kind == core.EventProblem { // the rest of its note is about the present
@@ -196,7 +200,14 @@ func (g *grouping) addVMs(r history.Record) {
 	delete(g.lostVMs, key)
 	lost.addLine(r, g.write.vmsText(r, leaderless))
 	if r.What == history.VMsUntouched {
+		lost.forgetDownVMs(r.Service)
 		return
+	}
+	lost.addAffectedVMs(r, lost.down)
+	if r.Facts != nil {
+		for _, vm := range r.Facts.Affected {
+			lost.ids[vm.ID] = true
+		}
 	}
 	lost.raise(IncidentOutage)
 	down := lost.down
@@ -219,15 +230,21 @@ func (g *grouping) addVMs(r history.Record) {
 }
 
 func (g *grouping) beginVMs(r history.Record, leaderless *outage.Outage) *lostVMs {
-	down := Downtime{Since: r.Wall.Add(-vmsDownFor(r, leaderless)), AtMost: leaderless != nil && leaderless.Kind == outage.Blackout}
+	down := Downtime{IsOfVMs: true, Since: r.Wall.Add(-vmsDownFor(r, leaderless)), AtMost: leaderless != nil && leaderless.Kind == outage.Blackout}
+	if r.Facts != nil && len(r.Facts.Affected) > 0 { // the event may come long after its phases have ended
+		down.Since = earlierOf(down.Since, r, r.Facts.Affected[0])
+	}
 	i := cmp.Or(g.ofLeaderless[leaderless], g.ofLostNode(r.Node, down.Since, r.Wall))
 	if i == nil { // a standalone host
 		i = g.begin(IncidentWarning, history.Loss{Node: r.Node, Proof: r.Proof}.String(), r)
 	}
-	if r.Phases == nil && leaderless == nil { // no VM runs again, so the event does not say when the host was lost
+	if r.Phases == nil && leaderless == nil && i.Began.Before(down.Since) { // no VM runs again, so the event does not say when the host was lost
 		down.Since = i.Began
 	}
-	return &lostVMs{incident: i, down: down}
+	if g.write.Spec.Host(r.Node) != nil && r.What != history.VMsUntouched { // the history has no event about its return
+		i.Machines = append(i.Machines, Downtime{What: string(r.Node), Since: down.Since, AtLeast: true}.endAt(r.Wall))
+	}
+	return &lostVMs{incident: i, down: down, ids: map[int]bool{}}
 }
 
 // markUnresolved marks the incidents whose problems or VMs have no end in the history.
@@ -247,6 +264,10 @@ func (g *grouping) markUnresolved() {
 		delete(g.lostVMs, key)
 		if _, hasCard := g.write.status().Card(status.CardID(status.KindVMs, r.Node)); !hasCard {
 			continue
+		}
+		for vm := range lost.downVMs(r.Service) {
+			vm.Open, vm.AtLeast = true, false
+			vm.Downtime = vm.endAt(g.now)
 		}
 		lost.down.What, lost.down.Open = lost.restOf(r.Node), true
 		lost.addDowntime(lost.down, g.now)

@@ -201,6 +201,9 @@ func (g *grouping) addAbsence(a *outage.Absence) {
 	}
 	g.addEvents(i, a.First, a.End, isOfNode)
 	_, isMember := g.write.Nodes[node]
+	if _, lastHeard := a.LastHeartbeat(); a.First.ID != a.End.ID && (isMember || !a.IsOpen()) {
+		i.Machines = append(i.Machines, Downtime{What: string(node), Since: lastHeard, Open: a.IsOpen()}.endAt(g.endOf(a.End)))
+	}
 	switch {
 	case a.IsOpen() && isMember && plan == nil:
 		i.markPending(string(node) + " is not back yet")

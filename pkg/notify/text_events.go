@@ -70,11 +70,19 @@ func (w *writer) useCardOfVMs(n *note, host core.NodeName) {
 	case card.Wait:
 		n.advice = []string{waitForNext}
 	case len(card.Steps) == 1:
-		n.advice = []string{"Act now:", card.Steps[0]}
+		n.advice = []string{callToAct(card), card.Steps[0]}
 	default:
-		n.advice = []string{"Act now:"}
+		n.advice = []string{callToAct(card)}
 		n.steps = card.Steps
 	}
+}
+
+// callToAct returns the words before the steps of a critical card.
+func callToAct(card status.Card) string {
+	if card.MayPass {
+		return "This may pass by itself. If it does not:"
+	}
+	return "Act now:"
 }
 
 // rollOrPower reports an event of a roll or of the power supply. knowsOfShutdown is set if the target knows that

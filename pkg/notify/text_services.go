@@ -163,7 +163,7 @@ func (w *writer) addAdvice(n *note, o *outage.Outage, cause history.Cause) {
 		n.advice = card.Steps
 		n.detail = card.Text
 	default:
-		n.advice = []string{"Act now:"}
+		n.advice = []string{callToAct(card)}
 		n.steps = card.Steps
 		n.detail = card.Text
 	}

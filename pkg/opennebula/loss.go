@@ -96,6 +96,8 @@ type Loss struct {
 	Return ReturnStep `json:",omitempty"`
 	// Obstacle is why nothing can be done about the machine as a whole, and Advice what an operator can do.
 	Obstacle, Advice string `json:",omitempty"`
+	// MayPass means that the Obstacle is a wait, or looks like a disturbance of the network that is not old yet.
+	MayPass bool `json:",omitempty"`
 	// NeedsConfirmation means that `keepone fence confirm` removes the Obstacle.
 	NeedsConfirmation bool `json:",omitempty"`
 	// Uncut is why the locks of its clients were left in Ceph.
@@ -151,6 +153,7 @@ type LastReport struct {
 	At            core.Time
 	Running, Down int
 	Obstacle      bool `json:",omitempty"`
+	MayPass       bool `json:",omitempty"`
 	// Unexplained means that the event has reported VMs as slow to start, without a cause.
 	Unexplained bool `json:",omitempty"`
 }

@@ -65,6 +65,10 @@ func (h LostHost) downProblem(now core.Time) status.Finding {
 	var causes []string
 	if h.Obstacle != "" {
 		causes = append(causes, h.Obstacle)
+		f.Wait = h.loss.MayPass && len(h.Waits) == 0
+		if f.Wait {
+			f.Steps = append(f.Steps, "wait: "+h.Name+" may respond again by itself")
+		}
 		f.Steps = append(f.Steps, h.loss.Advice)
 	}
 	for _, w := range h.Waits {
@@ -123,19 +127,14 @@ func (h LostHost) DownNames() []string {
 	return append(names, h.loss.Names...)
 }
 
-// DownVMs returns the IDs of the VMs that are to run again, and do not.
-func (h LostHost) DownVMs() []int { return h.loss.DownVMs() }
-
-// RestartedVMs returns the IDs of the VMs that run again, by their new host.
-func (h LostHost) RestartedVMs() map[string][]int { return h.loss.Running }
-
 // IsUnfinished reports whether the host is not back in use, or one of its VMs is still down.
 func (h LostHost) IsUnfinished() bool { return h.loss.IsUnfinished() }
 
 // MayRun reports whether the VMs that count as down may still be running, because their host is not proven off.
-func (h LostHost) MayRun() bool {
-	isOnlySilent := (h.Open && h.loss.Down == 0) || len(h.loss.Unreachable) > 0
-	return isOnlySilent || h.waitsFor(ForProof)
+func (h LostHost) MayRun() bool { return h.isOnlySilent() || h.waitsFor(ForProof) }
+
+func (h LostHost) isOnlySilent() bool {
+	return (h.Open && h.loss.Down == 0) || len(h.loss.Unreachable) > 0
 }
 
 // restartedText names the VMs that run again.

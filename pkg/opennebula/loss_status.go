@@ -56,7 +56,8 @@ const SlowStart = time.Minute
 // shownFor is how long a status has a loss that is over.
 const shownFor = 24 * time.Hour
 
-func describe(snapshot api.Snapshot, s *status.Status) {
+// lostHostsOf returns the losses that are not over, and those of the last day.
+func lostHostsOf(snapshot api.Snapshot) []LostHost {
 	var lost []LostHost
 	rows := Losses.All(&snapshot.State)
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
@@ -80,7 +81,12 @@ func describe(snapshot api.Snapshot, s *status.Status) {
 		}
 		lost = append(lost, one)
 	}
-	LostHosts.Set(&s.Extra, lost)
+	return lost
+}
+
+func describe(snapshot api.Snapshot, s *status.Status) {
+	LostHosts.Set(&s.Extra, lostHostsOf(snapshot))
+	describeVMs(snapshot, s)
 	describeStorageFences(snapshot, s)
 	var guarded []GuardedHost
 	for _, host := range snapshot.State.Spec.Hosts {
@@ -100,6 +106,7 @@ func lossProblems(snapshot api.Snapshot, s status.Status, list *status.Problems)
 			h.addProblems(snapshot.Facts.Now, list)
 		}
 	}
+	untrackedProblems(snapshot, s, list)
 	storageFenceProblems(snapshot, s, list)
 	leftRunningProblems(snapshot, list)
 	unconfirmedProblems(snapshot, list)
@@ -136,6 +143,7 @@ func printLosses(p *terminal.Printer, s status.Status) {
 		heard := len(slices.DeleteFunc(slices.Clone(guarded), func(h GuardedHost) bool { return !h.Heard }))
 		lines.Line("Hosts with keepone-guard: %d of %d send heartbeats.", heard, len(guarded))
 	}
+	printMissedVMs(&lines, s)
 	printRestarts(&lines, s)
 	printStorageFences(&lines, s)
 	p.Paragraph(&lines)

@@ -52,6 +52,8 @@ type ProtectionReport struct {
 
 	At        core.Time `json:",omitempty"` // when the reading began
 	Basis     string    `json:",omitempty"` // ProtectionBasis at that time
+	ViewBasis string    `json:",omitempty"` // ViewBasis of the facts that it has used. An older holder sends none
+	Lacking   Lacking   `json:",omitzero"`
 	Unchanged bool      `json:",omitempty"` // see ProtectionRequest.Has
 }
 
@@ -62,6 +64,7 @@ func (r ProtectionReport) WithoutVerdicts() ProtectionReport {
 	why := fmt.Sprintf("the cluster has changed since OpenNebula was read %s ago. keepone is reading it again, and `--wait` waits for that", terminal.Duration(age))
 	r.Summary = UnknownProtection(core.ServiceName(r.Summary.Service), why)
 	r.Summary.Age = age
+	r.Lacking = Lacking{}
 	r.VMs = slices.Clone(r.VMs)
 	for i := range r.VMs {
 		vm := &r.VMs[i]
@@ -104,12 +107,15 @@ func (p Protection) IsLacking() bool {
 
 // VMProtection is the prediction for one VM.
 type VMProtection struct {
-	Service  string `json:"service"`
-	ID       int    `json:"id"`
-	Name     string `json:"name"`     // chosen by its owner, and cut to 128 bytes
-	Host     string `json:"host"`     // in OpenNebula, or empty
-	State    string `json:"state"`    // as "onevm show" prints it
-	Priority int    `json:"priority"` // its "KEEPONE_PRIORITY"
+	Service string `json:"service"`
+	ID      int    `json:"id"`
+	Name    string `json:"name"`  // chosen by its owner, and cut to 128 bytes
+	Host    string `json:"host"`  // in OpenNebula, or empty
+	State   string `json:"state"` // as "onevm show" prints it
+	// what keepone can say about it now: "running", "restarting", "down", "may-be-down", "shut-down", "off" or "not-known"
+	Condition VMCondition `json:"condition"`
+	Now       VMNow       `json:"-"`        // UpdateVMs sets it. Until then Condition follows from State alone
+	Priority  int         `json:"priority"` // its "KEEPONE_PRIORITY"
 	// "protected", "bmc-only", "storage-only", "unprotected", "unknown", "excluded" or "not-running"
 	Protection Protection `json:"protection"`
 	// the host on which it would restart after a fence device has proven its host off, or empty
@@ -272,6 +278,8 @@ type ProtectionSummary struct {
 	// number of hosts whose loss would stop the front-end, or leave VMs down that are not tied to their host
 	CriticalHosts int      `json:"criticalHosts"`
 	CriticalNames []string `json:"criticalNames"` // of the first four
+
+	lacking Lacking
 }
 
 // UnknownProtection returns the summary of a front-end without a current result.

@@ -28,14 +28,18 @@ func protectionProblems(snapshot api.Snapshot, s status.Status, list *status.Pro
 			})
 			continue
 		}
-		if summary.AtRisk == 0 {
+		lacking := summary.lacking
+		if lacking.Count == 0 { // an older holder only counts them
+			lacking = Lacking{Count: summary.AtRisk, Unprotected: summary.AtRisk, Exposed: summary.AtRisk}
+		}
+		if lacking.Exposed == 0 {
 			continue
 		}
 		list.Add(status.Finding{
 			Kind: KindUnprotected, Subject: status.AboutService(summary.Service), Variant: KindUnprotected.ID,
-			Title:  status.Complete("%d %s not protected", summary.AtRisk, phrase.Plural(summary.AtRisk, "VM is", "VMs are")),
-			Effect: phrase.Plural(summary.AtRisk, "It may stay down if its host fails", "They may stay down if their host fails"),
-			Steps:  []string{protectionAdvice(&snapshot.State, summary)},
+			Title:  status.Complete("%s", lacking.title()),
+			Effect: status.Sentences(phrase.Plural(lacking.Count, "It may stay down if its host fails", "They may stay down if their host fails"), lacking.reasons()),
+			Steps:  append(AdviceFor(lacking.Groups), protectionAdvice(&snapshot.State, summary)),
 		})
 	}
 }

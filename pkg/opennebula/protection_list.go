@@ -104,7 +104,7 @@ func VMListText(w io.Writer, list VMList, style terminal.Style) error {
 		table := terminal.Table{{"ID", "NAME", "HOST", "STATE", "PRIORITY", "RESTARTS ON", "PROTECTION"}}
 		for _, vm := range vms {
 			table = append(table, []string{
-				strconv.Itoa(vm.ID), terminal.Bold.Paint(shortName(vm.Name)), terminal.Dash(shortName(vm.Host)), vm.State, strconv.Itoa(vm.Priority),
+				strconv.Itoa(vm.ID), terminal.Bold.Paint(shortName(vm.Name)), terminal.Dash(shortName(vm.Host)), vm.StateText(), strconv.Itoa(vm.Priority),
 				terminal.Dash(shortName(cmp.Or(vm.Target, vm.UnpluggedTarget))), vm.protectionCell(),
 			})
 		}

@@ -25,6 +25,41 @@ type ProtectionReading struct {
 	Summary ProtectionSummary
 	At      core.Time // when the reading began
 	Basis   string    // ProtectionBasis at that time
+	// These are as in ProtectionReport.
+	ViewBasis string  `json:",omitempty"`
+	Lacking   Lacking `json:",omitzero"`
+}
+
+// Reading returns the report without its lists.
+func (r ProtectionReport) Reading() ProtectionReading {
+	return ProtectionReading{Summary: r.Summary, At: r.At, Basis: r.Basis, ViewBasis: r.ViewBasis, Lacking: r.Lacking}
+}
+
+// WhyOutdated returns why the verdicts of a reading may not hold any more, or "".
+func (r ProtectionReading) WhyOutdated(snapshot api.Snapshot) string {
+	service := core.ServiceName(r.Summary.Service)
+	if why := whyUnreadable(snapshot, service); why != "" {
+		return why
+	}
+	hasOtherView := r.ViewBasis != "" && r.ViewBasis != ViewBasis(snapshot, service)
+	if age := snapshot.Facts.Now.Sub(r.At); age > maxProtectionAge {
+		return "the last check was " + terminal.Duration(age.Seconds()) + " ago"
+	}
+	if r.Basis != ProtectionBasis(&snapshot.State, service) || hasOtherView {
+		return "the cluster has changed since the last check"
+	}
+	return ""
+}
+
+func whyUnreadable(snapshot api.Snapshot, service core.ServiceName) string {
+	grant := snapshot.State.Services[service].Grant
+	switch {
+	case !snapshot.Facts.Quorum:
+		return "the cluster has no quorum"
+	case grant == nil || grant.Phase != core.PhaseRunning:
+		return "the front-end is not running"
+	}
+	return ""
 }
 
 // maxProtectionAge allows for a slow reading at both ends of the interval.
@@ -53,6 +88,47 @@ func ProtectionBasis(s *core.State, service core.ServiceName) string {
 	return fmt.Sprintf("%x", digest.Sum64())
 }
 
+// ViewBasis returns a digest of the leader's observations on which the protection of a front-end's VMs depends.
+func ViewBasis(snapshot api.Snapshot, service core.ServiceName) string {
+	s, view := &snapshot.State, snapshot.Facts.View
+	digest := fnv.New64a()
+	fmt.Fprintln(digest, view.Voters)
+	var newest api.CephOutlook
+	for _, name := range s.NodeNames() {
+		node := view.Nodes[name]
+		fmt.Fprintln(digest, name, node.Live == core.LiveOnline, node.Daemon, view.UplinkOf(name, service).Problem == "")
+		if node.Report != nil {
+			fmt.Fprintln(digest, node.Report.Ready[service].OK, node.Report.Ready[service].MayCutOff())
+		}
+		if outlook := snapshot.Facts.Own[name].Ceph; outlook != nil && outlook.Problem == "" && outlook.At > newest.At {
+			newest = *outlook
+		}
+	}
+	for _, machine := range s.Spec.Machines() {
+		problem, isTested := s.BMCProblem(view, machine.Name)
+		fmt.Fprintln(digest, problem == "", isTested, view.Hosts[machine.Name].Live == core.LiveOnline, newest.Recoveries[machine.Name].Never == "")
+	}
+	return fmt.Sprintf("%x", digest.Sum64())
+}
+
+// SumOfProtection returns the protection of the VMs of all front-ends. It returns false unless each one has a current verdict.
+func SumOfProtection(s status.Status) (ProtectionCounts, bool) {
+	var sum ProtectionCounts
+	all := Protections.Of(s.Extra)
+	for _, summary := range all {
+		if summary.Unknown != "" {
+			return sum, false
+		}
+		sum.Protected += summary.VMs.Protected
+		sum.BMCOnly += summary.VMs.BMCOnly
+		sum.StorageOnly += summary.VMs.StorageOnly
+		sum.Unprotected += summary.VMs.Unprotected
+		sum.Unknown += summary.VMs.Unknown
+		sum.Excluded += summary.VMs.Excluded
+	}
+	return sum, len(all) > 0
+}
+
 // ProtectionStatus is the part of a status about the protection of VMs. It is separate from Status, so that its line
 // does not push the lines about a lost host off a small screen.
 var ProtectionStatus = status.Feature{
@@ -76,24 +152,20 @@ func describeProtection(snapshot api.Snapshot, s *status.Status) {
 
 // currentProtection returns the holder's summary, unless that may be out of date.
 func currentProtection(snapshot api.Snapshot, service core.ServiceName) ProtectionSummary {
-	if !snapshot.Facts.Quorum {
-		return UnknownProtection(service, "the cluster has no quorum")
+	if why := whyUnreadable(snapshot, service); why != "" {
+		return UnknownProtection(service, why)
 	}
-	grant := snapshot.State.Services[service].Grant
-	if grant == nil || grant.Phase != core.PhaseRunning {
-		return UnknownProtection(service, "the front-end is not running")
-	}
-	reading, isReported := OwnProtection.Of(snapshot.Facts.Own[grant.Node].Extra)[service]
-	age := max(snapshot.Facts.Now.Sub(reading.At), 0)
-	switch {
-	case !isReported:
+	holder := snapshot.State.Services[service].Grant.Node
+	reading, isReported := OwnProtection.Of(snapshot.Facts.Own[holder].Extra)[service]
+	if !isReported {
 		return UnknownProtection(service, "it has not been checked yet")
-	case age > maxProtectionAge:
-		return UnknownProtection(service, "the last check was "+terminal.Duration(age.Seconds())+" ago")
-	case reading.Basis != ProtectionBasis(&snapshot.State, service):
-		return UnknownProtection(service, "the cluster has changed since the last check")
 	}
-	reading.Summary.Age = status.Seconds(age)
+	reading.Summary.Service = string(service)
+	if why := reading.WhyOutdated(snapshot); why != "" {
+		return UnknownProtection(service, why)
+	}
+	reading.Summary.Age = status.Seconds(max(snapshot.Facts.Now.Sub(reading.At), 0))
+	reading.Summary.lacking = reading.Lacking
 	return reading.Summary
 }
 
@@ -172,7 +244,7 @@ var protectionMetrics = []status.Metric{
 	},
 	{
 		Name: "protection_vms_at_risk", Labels: []string{"service"},
-		Help:    "VMs that are unprotected or whose storage fence is broken, unless planned work or a lost host explains that.",
+		Help:    "VMs that are unprotected or whose storage fence is broken, unless planned work or a lost host is the cause.",
 		Collect: collectKnown(func(s ProtectionSummary, gauge status.Gauge) { gauge(float64(s.AtRisk), s.Service) }),
 	},
 	{

@@ -26,8 +26,8 @@ const (
 
 // Status is this feature's part of a status.
 var Status = status.Feature{
-	Fields: []status.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []status.Member{Forecasts},
-	Describe: describe, Problems: problems, Print: printLosses, Metrics: []status.Metric{vmsDown},
+	Fields: []status.Member{VMs, LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []status.Member{Forecasts},
+	Describe: describe, Problems: problems, Headline: headlineOfVMs, Print: printLosses, Metrics: []status.Metric{vmsByCondition, vmsDown},
 }
 
 func problems(snapshot api.Snapshot, s status.Status, list *status.Problems) {

@@ -140,6 +140,11 @@ func ObstacleOfVerdict(v core.Verdict) FenceObstacle {
 	return FenceObstacle{Kind: FenceWithheld, Detail: v.Reason}
 }
 
+// MayPass reports whether a disturbance of the network can cause the obstacle.
+func (o FenceObstacle) MayPass() bool {
+	return slices.Contains([]FenceObstacleKind{FenceUnchecked, FenceSignOfLife, FenceDeviceResponds, FenceFailed, FenceWithheld}, o.Kind)
+}
+
 // Exists reports whether there is an obstacle.
 func (o FenceObstacle) Exists() bool { return o.Kind != "" }
 

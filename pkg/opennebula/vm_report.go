@@ -90,6 +90,12 @@ func NewVMReport(s *core.State, now Instant, vm VMProtection) VMReport {
 	if stopped := StoppedOf(s, service); stopped.IsDue() && slices.Contains(stopped.VMs, vm.ID) {
 		r.noteDown(stopped.Waits)
 	}
+	if !r.IsDown && vm.Condition.IsMissed() { // no restart has taken it up yet
+		r.IsDown, r.WaitsFor, r.Reason = true, ForHost, vm.Now.Reason
+		if vm.Condition == VMMayBeDown {
+			r.WaitsFor = ForProof
+		}
+	}
 	if suspicion, isSuspect := SuspectsOf(s, service, now)[vm.ID]; isSuspect {
 		r.Suspicion = suspicion.Text()
 	}

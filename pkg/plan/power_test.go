@@ -58,7 +58,7 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 		"no UPS":       {powerCase{}, "No UPS is configured.", nil},
 		"not read yet": {powerCase{configured: true}, "The leader has not read the UPSes yet.", nil},
 		"no leader":    {powerCase{noLeader: true}, "This node has no leader, and has read no UPS. If the other nodes are off, `keepone power on`", nil},
-		"all is well":  {powerCase{upses: charging, row: Power{Last: "it ran"}}, header + "u mains 30% 60 s Last: it ran.", nil},
+		"all is well":  {powerCase{upses: charging, row: Power{Last: "it ran"}}, header + "u mains 30% 1 minute Last: it ran.", nil},
 		"alone after an outage": {
 			powerCase{noLeader: true, upses: low, start: &LocalStart{Step: StepCharge, Waits: "u has no mains"}},
 			header + "u low 0% - Now: waiting for the battery: u has no mains. To start without waiting: `keepone power on`.",
@@ -66,12 +66,12 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 		},
 		"it switches the others on": {
 			powerCase{noLeader: true, upses: charging, start: &LocalStart{Step: StepWake, Waits: "waiting for n2"}},
-			header + "u mains 30% 60 s Now: powering on the nodes: waiting for n2.",
+			header + "u mains 30% 1 minute Now: powering on the nodes: waiting for n2.",
 			[]string{"the other nodes are being powered on by n1"},
 		},
 		"the leader has taken over": {
 			powerCase{upses: charging, start: &LocalStart{Step: StepWake}, row: Power{Order: &Shutdown{Step: StepCeph}}},
-			header + "u mains 30% 60 s Now: waiting for Ceph.",
+			header + "u mains 30% 1 minute Now: waiting for Ceph.",
 			[]string{"the cluster is starting after a shutdown: waiting for Ceph"},
 		},
 		"a low battery": {
@@ -83,7 +83,7 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 			powerCase{upses: charging, row: Power{Order: &Shutdown{By: "root", Step: StepHold}}}, header, []string{"the cluster is shutting down, as requested by root"},
 		},
 		"a step of a later version": {
-			powerCase{upses: charging, row: Power{Order: &Shutdown{Step: "stop-hosts"}}}, header + "u mains 30% 60 s Now: step stop-hosts.", []string{"the cluster"},
+			powerCase{upses: charging, row: Power{Order: &Shutdown{Step: "stop-hosts"}}}, header + "u mains 30% 1 minute Now: step stop-hosts.", []string{"the cluster"},
 		},
 		"a node sleeps": {
 			powerCase{upses: low, row: Power{Asleep: asleep}},

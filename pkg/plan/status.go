@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"fmt"
+
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
@@ -15,7 +17,7 @@ var (
 // Status is this feature's part of a status.
 var Status = status.Feature{
 	Fields: []status.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
-	Metrics: metrics,
+	Headline: headline, Metrics: metrics,
 }
 
 func describe(snapshot api.Snapshot, s *status.Status) {
@@ -33,8 +35,20 @@ func describe(snapshot api.Snapshot, s *status.Status) {
 // KindRoll is the kind of problem of a roll that runs or has halted.
 var KindRoll = status.Declare(status.Kind{
 	ID: "roll", Title: "A roll is unfinished", Rank: status.RankNotice,
-	Notified: status.ByEvents, AllowsPlannedWork: true,
+	Notified: status.ByEvents, AllowsPlannedWork: true, Prompt: "The roll waits for you.",
 })
+
+// headline says how far a roll is.
+func headline(s status.Status) status.Headline {
+	roll := RollOf.Of(s.Extra)
+	switch {
+	case roll == nil:
+		return status.Headline{}
+	case roll.Halted != "":
+		return status.Headline{Topic: status.TopicPlannedWork}
+	}
+	return status.Headline{Topic: status.TopicPlannedWork, Text: fmt.Sprintf("A roll is at node %d of %d: %s", roll.Done+1, roll.Done+1+roll.Left, roll.Node)}
+}
 
 func problems(snapshot api.Snapshot, _ status.Status, list *status.Problems) {
 	addRollProblem(CurrentRoll(&snapshot.State), list)

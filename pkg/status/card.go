@@ -23,6 +23,8 @@ type Card struct {
 	Text     string        `json:"text"`     // the consequences, or empty
 	Wait     bool          `json:"wait"`     // keepone is working on the problem, and an operator does not have to act yet
 	Steps    []string      `json:"steps"`    // what to do, in order. Commands are in backquotes
+	// the problem is recent, and may pass by itself, as after the reboot of a switch. Its steps are for the case that it lasts
+	MayPass bool `json:"mayPass"`
 	// a section of the manual for a rare and dangerous step. Missing if there is none
 	Manual *Manual `json:"manual,omitempty"`
 	Muted  *Muted  `json:"muted,omitempty"` // missing if it is not muted
@@ -121,13 +123,16 @@ func (b builder) cards(s Status) []Card {
 	return cards
 }
 
+// NeedsAction reports whether an operator has to act now, because waiting would not help.
+func (c Card) NeedsAction() bool { return c.Severity == core.SeverityCritical && !c.Wait && !c.MayPass }
+
 // order returns the card's sort key, which is lower for a more urgent card.
 func (c Card) order() int {
 	rank := len(core.Severities) - slices.Index(core.Severities, c.Severity)
 	switch {
 	case c.Muted != nil:
 		rank = len(core.Severities) + 1
-	case c.Severity == core.SeverityCritical && !c.Wait:
+	case c.NeedsAction():
 		rank = 0
 	}
 	isFirstOfItsRank := c.ServiceDown || c.StopsCluster || (c.Pressing && c.Severity != core.SeverityCritical)
@@ -249,7 +254,7 @@ func drainedCards(s Status) []Card {
 				title = n.Name + " is being drained, and still runs " + phrase.Plural(len(running), "a service", "services")
 			}
 			cards = append(cards, Card{
-				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: title, name: n.Name,
+				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: title, name: n.Name, variant: strings.TrimPrefix(title, n.Name),
 				Steps: []string{"When your work on it is done: `keepone undrain " + n.Name + "`."},
 			})
 		}
@@ -293,7 +298,7 @@ func (c Card) likeness() string {
 	if c.Severity == core.SeverityCritical && needsOwnID {
 		return c.ID
 	}
-	return fmt.Sprint(kind.ID, c.Severity, c.Wait, c.Muted != nil, c.variant)
+	return fmt.Sprint(kind.ID, c.Severity, c.Wait, c.MayPass, c.Muted != nil, c.variant)
 }
 
 func joinCards(same []Card) Card {

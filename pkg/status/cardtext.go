@@ -20,7 +20,7 @@ func (b builder) wordProblem(c *Card, s Status) {
 	c.Title = b.title(f)
 	c.Text = b.sentence(Sentences(f.Cause, f.Effect))
 	c.Steps = b.steps(f)
-	c.Wait = f.Wait
+	c.Wait, c.MayPass = f.Wait, f.MayPass
 	c.Pressing = f.Pressing
 	c.StopsCluster = f.Expects.Cluster
 	c.StepsSayWait = f.Wait
@@ -48,7 +48,7 @@ func (b builder) wordProblem(c *Card, s Status) {
 	}
 }
 
-// patience is how long a service may be down before its card tells the operator to act.
+// patience is how long a service may be down before its card tells the operator to act. It outlasts the reboot of a switch.
 const patience = 5 * time.Minute
 
 // addWhatStartsIt completes the card of a service that is down.

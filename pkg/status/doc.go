@@ -2,6 +2,8 @@
 // its arguments, and prints nothing.
 //
 //	status.go, state.go  the nodes and services
+//	condition.go         what keepone can say about each of them now
+//	summary.go           the headline, and whether an operator has to act
 //	tolerance.go         whether the cluster can lose a machine
 //	*problems.go         the problems, as findings
 //	kind.go, finding.go  how a problem is declared, and what a check reports

@@ -21,6 +21,8 @@ type Feature struct {
 	Problems func(api.Snapshot, Status, *Problems)
 	// Tolerance adds what else would not survive the loss of a machine, or is not known to.
 	Tolerance func(api.Snapshot, Status, *Tolerance)
+	// Headline returns what the feature would say first in the Summary.
+	Headline func(Status) Headline
 	// PrintService writes lines below the table of services, and Print a section after the nodes.
 	PrintService func(*terminal.Printer, Service)
 	Print        func(*terminal.Printer, Status)

@@ -31,6 +31,9 @@ type Finding struct {
 
 	// Wait means that keepone is working on the problem. The first step then tells the operator to wait.
 	Wait bool
+	// MayPass means that the problem is recent, and looks like a disturbance such as the reboot of a switch. Its steps are for the
+	// case that it lasts.
+	MayPass bool
 	// NeedsConfirmation means that the problem lasts until an operator runs `keepone fence confirm` for the subject.
 	NeedsConfirmation bool
 	// Mutable allows an operator to mute the problem even if it is critical, because it can last indefinitely.

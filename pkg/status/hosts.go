@@ -9,11 +9,13 @@ type Host struct {
 	Name     string `json:"name"`     // in the cluster document
 	HostName string `json:"hostName"` // in OpenNebula
 	// "online" or "silent" by the heartbeats of its guard, "not watched" without a guard, "off" if its BMC reports that, or "fenced"
-	State  string `json:"state"`
-	BMC    string `json:"bmc"`    // "ready" (a node can use it), "not tried", or the problem
-	Fenced bool   `json:"fenced"` // the host is proven off, and its BMC has not reported "on" since
-	Since  string `json:"since"`  // when that was proven, or empty
-	Reason string `json:"reason"` // the proof
+	State string `json:"state"`
+	// what keepone can say about it now: "up", "may-be-down", "off" or "not-known"
+	Condition Condition `json:"condition"`
+	BMC       string    `json:"bmc"`    // "ready" (a node can use it), "not tried", or the problem
+	Fenced    bool      `json:"fenced"` // the host is proven off, and its BMC has not reported "on" since
+	Since     string    `json:"since"`  // when that was proven, or empty
+	Reason    string    `json:"reason"` // the proof
 	// why keepone leaves the machine alone although it is silent. Missing otherwise
 	Spared *Verdict `json:"spared,omitempty"`
 

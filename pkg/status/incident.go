@@ -17,8 +17,6 @@ const (
 	stuckAfter = 15 * time.Second
 	// slowFence is the same for a fence that has not reported an error.
 	slowFence = time.Minute
-	// electionTime is how long nodes may be silent before a missing quorum can't be explained by an election.
-	electionTime = 5 * time.Second
 )
 
 func confirmCommand(node string) string { return "`keepone fence confirm " + node + "`" }
@@ -106,12 +104,12 @@ func heldBy(s Status, node string) (down, running []Service) {
 	return down, running
 }
 
-// downText returns "Front-end is down" or "3 services are down".
+// downText returns a text such as "Front-end is down" or "3 services are paused".
 func downText(down []Service) string {
 	if len(down) == 1 {
-		return down[0].Subject + " is down"
+		return fmt.Sprintf("%s is %s", down[0].Subject, downOrPaused(down))
 	}
-	return fmt.Sprintf("%d services are down", len(down))
+	return fmt.Sprintf("%d services are %s", len(down), downOrPaused(down))
 }
 
 // wordLoss fills in the card of a node that has stopped responding.
@@ -145,6 +143,7 @@ func (b builder) wordLoss(c *Card, s Status) {
 	if slices.ContainsFunc(c.Details, func(p Problem) bool { return p.NeedsConfirmation }) {
 		c.Text = strings.TrimSpace(b.vmsText(*c) + " keepone can't prove that " + c.name + " is off. " + c.Text)
 		c.Steps = b.confirmSteps(name)
+		c.MayPass = !slices.ContainsFunc(c.Details, func(p Problem) bool { return p.NeedsConfirmation && !p.Wait })
 	}
 }
 
@@ -188,11 +187,23 @@ func (b builder) wordFence(c *Card, s Status) {
 		}
 	case b.isStuck(name):
 		c.Text, c.Steps = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
+		if b.mayStillBeCutOff(name, down) {
+			c.Text, c.MayPass = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove yet that "+c.name+" is off, or is cut off from the storage."), true
+		}
 	case len(down) == 0:
 		c.Wait, c.Text = true, strings.TrimSpace(b.vmsText(*c)+" keepone is making sure that "+c.name+" is off.")
 	default:
 		c.Wait, c.Text = true, fmt.Sprintf("keepone is making sure that %s can't write any more. %s", name, b.thenText(down))
 	}
+}
+
+// mayStillBeCutOff reports whether a node has been silent for less time than a switch needs to reboot, and its services could start
+// as soon as the storage responds.
+func (b builder) mayStillBeCutOff(node core.NodeName, down []Service) bool {
+	needsOtherProof := func(svc Service) bool {
+		return b.state.PolicyNeedsPowerOff(node) || !slices.Contains(b.state.Spec.PolicyOf(core.ServiceName(svc.Name)).Proofs, core.ProofStorage)
+	}
+	return b.isLost(node) && b.facts.View.Nodes[node].Silent < patience && len(down) > 0 && !slices.ContainsFunc(down, needsOtherProof)
 }
 
 // orderText returns a title such as "Failover requested by root".
@@ -225,74 +236,4 @@ func (b builder) confirmSteps(node core.NodeName) []string {
 		steps = append(steps, "`stonith_admin --confirm "+string(node)+"`.")
 	}
 	return steps
-}
-
-// wordQuorum fills in the card of a node that can't reach a leader.
-func (b builder) wordQuorum(c *Card, s Status) {
-	var silent, noDaemon []string
-	var down []Service
-	voters, longest := 0, 0.0
-	noneVotes := !slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Voter })
-	for _, n := range s.Nodes {
-		if !n.Voter && !noneVotes {
-			continue
-		}
-		voters++
-		switch {
-		case n.Name == s.Seen.By:
-		case !n.Heard:
-			silent, longest = append(silent, n.Name), max(longest, n.Silent)
-		case !n.Daemon:
-			noDaemon = append(noDaemon, n.Name)
-		}
-	}
-	for _, svc := range s.Services {
-		if svc.isDown() && svc.Holder == s.Seen.By {
-			down = append(down, svc)
-		}
-	}
-	c.Text = "Nothing can be started or moved, and running services may be paused."
-	if len(down) > 0 {
-		c.Text = downText(down) + " here, and nothing can be started."
-	}
-	missing := len(silent) + len(noDaemon) - (voters-1)/2
-	mayBeElection := len(noDaemon) == 0 && longest < electionTime.Seconds()
-	if missing <= 0 || mayBeElection {
-		c.Title, c.Text = "Checking which nodes can elect a leader", ""
-		c.Wait = true
-		if missing <= 0 {
-			c.Steps = []string{"If this persists for a minute: `journalctl -u keeponed` on the nodes that respond."}
-		}
-		return
-	}
-	c.Title = "No quorum: " + s.Seen.By + " can't reach " + terminal.Names(slices.Concat(silent, noDaemon), "and")
-	if len(noDaemon) > 0 {
-		c.Steps = append(c.Steps, "On "+terminal.Names(noDaemon, "and")+": `systemctl start keeponed`.")
-	}
-	missing -= len(noDaemon)
-	if missing > 0 {
-		c.Steps = append(c.Steps, powerOnText(silent, missing)+b.powerOnExample(silent),
-			"If they are on, check their status: they may still be working without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
-		c.Manual = &Manual{When: "Only if they are permanently lost", Page: "troubleshooting.md", Section: "Quorum lost permanently"}
-	}
-}
-
-// powerOnExample returns a sentence with the command for the first of the nodes that keepone can power on, or "".
-func (b builder) powerOnExample(nodes []string) string {
-	for _, node := range nodes {
-		if b.state.CanPowerOn(core.NodeName(node)) {
-			return WithPowerOn(" For "+node, node, true) + "."
-		}
-	}
-	return ""
-}
-
-func powerOnText(silent []string, needed int) string {
-	switch needed {
-	case len(silent):
-		return "Power on " + terminal.Names(silent, "and") + "."
-	case 1:
-		return "Power on " + terminal.Names(silent, "or") + "."
-	}
-	return fmt.Sprintf("Power on %d of %s.", needed, terminal.Names(silent, "and"))
 }

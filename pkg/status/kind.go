@@ -17,6 +17,8 @@ type Kind struct {
 	ID    string
 	Title string // of its notifications
 	Rank  Rank   // unless a finding has its own
+	// Prompt is the sentence of the Summary while a pressing card of this kind comes first, and is not critical.
+	Prompt string
 
 	Notified Notified
 	// After is how long a finding, or its absence, must last until the leader adds an event. The default is defaultAfter.

@@ -102,7 +102,7 @@ var (
 	})
 	KindPower = Declare(Kind{
 		ID: "power", Title: "The cluster is on battery, shuts down or starts", Rank: RankAtRisk,
-		Notified: ByEvents,
+		Notified: ByEvents, Prompt: "Check the mains power now.",
 	})
 	KindSetup = Declare(Kind{ID: "setup", Title: "A setup is incomplete", Rank: RankAtRisk})
 )

@@ -149,9 +149,10 @@ func (b builder) serviceProblems(svc Service) []Finding {
 	if shared := b.sharedStorageReason(svc.Name); shared != "" {
 		return []Finding{{
 			Kind: KindStorage, Subject: AboutService(svc.Name),
-			Title: Fact("no node can use its storage"),
-			Cause: shared,
-			Steps: []string{"fix the cause. Until then " + svc.Name + " may hang, and can't start again on any node"},
+			Title:   Fact("no node can use its storage"),
+			Cause:   shared,
+			MayPass: b.isStorageAway(core.ServiceName(svc.Name)) && !b.hasOldStorageProblem(core.ServiceName(svc.Name)),
+			Steps:   []string{"fix the cause. Until then " + svc.Name + " may hang, and can't start again on any node"},
 		}}
 	}
 	return []Finding{b.noCandidateProblem(svc)}
@@ -252,6 +253,27 @@ func (b builder) sharedStorageReason(service string) string {
 		return ""
 	}
 	return shared
+}
+
+// isStorageAway reports whether no node that is online gets a response from the storage of a service.
+func (b builder) isStorageAway(service core.ServiceName) bool {
+	for _, node := range b.facts.View.Nodes {
+		if node.Live == core.LiveOnline && node.Report != nil && node.Report.Ready[service].MayCutOff() {
+			return false
+		}
+	}
+	return true
+}
+
+// hasOldStorageProblem reports whether the storage of a service has failed on all nodes for longer than a disturbance lasts.
+func (b builder) hasOldStorageProblem(service core.ServiceName) bool {
+	for _, e := range slices.Backward(b.state.History) {
+		isAboutAllNodes := e.Service == service && e.Node == ""
+		if isAboutAllNodes && (e.Kind == core.EventProblem || e.Kind == core.EventResolved) {
+			return e.Kind == core.EventProblem && b.facts.Now.Sub(e.At) >= patience
+		}
+	}
+	return false
 }
 
 // confirmAdvice returns the steps for a lost node whose fence can't be proven.
@@ -364,7 +386,7 @@ func (b builder) probeProblems(svc Service, list *Problems) {
 		}
 		f.Steps, f.Wait = b.probeAdvice(svc, p)
 		at := RankServiceDown
-		if p.WarnOnly || p.Cause == core.ProbeLogin {
+		if !isDecisive(p) {
 			at = RankMinor
 		}
 		list.AddAs(at, f)

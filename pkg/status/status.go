@@ -23,6 +23,7 @@ type Status struct {
 	Leader      string       `json:"leader"`  // empty if there is none
 	Manager     string       `json:"manager"` // from the cluster document
 	Seen        Seen         `json:"seen"`
+	Summary     Summary      `json:"summary"`               // the headline of the web page
 	Maintenance *Maintenance `json:"maintenance,omitempty"` // missing if maintenance mode is off
 	Nodes       []Node       `json:"nodes"`
 	Hosts       []Host       `json:"hosts"` // standalone KVM hosts
@@ -57,18 +58,20 @@ type Maintenance struct {
 
 // Node is one member.
 type Node struct {
-	Name     string  `json:"name"`
-	State    string  `json:"state"`           // "new", "online", "suspect", "down" or "fenced"
-	Reason   string  `json:"reason"`          // why the node is in this state
-	Since    string  `json:"since"`           // when the node entered this state
-	Standby  bool    `json:"standby"`         // it is drained
-	Witness  bool    `json:"witness"`         // it votes, but runs no service
-	Voter    bool    `json:"voter"`           // it has a vote in Raft now
-	Heard    bool    `json:"heard"`           // a heartbeat arrived within "timing.suspect"
-	Silent   float64 `json:"silentSeconds"`   // time since its last heartbeat
-	Daemon   bool    `json:"daemon"`          // keeponed runs, according to its guard
-	Watchdog float64 `json:"watchdogSeconds"` // timeout of its armed watchdog. 0: none is armed
-	Links    []Link  `json:"links"`
+	Name  string `json:"name"`
+	State string `json:"state"` // "new", "online", "suspect", "down" or "fenced"
+	// what keepone can say about it now: "up", "may-be-down", "off" or "not-known"
+	Condition Condition `json:"condition"`
+	Reason    string    `json:"reason"`          // why the node is in this state
+	Since     string    `json:"since"`           // when the node entered this state
+	Standby   bool      `json:"standby"`         // it is drained
+	Witness   bool      `json:"witness"`         // it votes, but runs no service
+	Voter     bool      `json:"voter"`           // it has a vote in Raft now
+	Heard     bool      `json:"heard"`           // a heartbeat arrived within "timing.suspect"
+	Silent    float64   `json:"silentSeconds"`   // time since its last heartbeat
+	Daemon    bool      `json:"daemon"`          // keeponed runs, according to its guard
+	Watchdog  float64   `json:"watchdogSeconds"` // timeout of its armed watchdog. 0: none is armed
+	Links     []Link    `json:"links"`
 	// "ready" (another node can use it), "not tried", "none", or the problem
 	BMC string `json:"bmc"`
 	// whether the BMC certainly belongs to this node: "checked", "not checked", "not tried" or
@@ -115,11 +118,13 @@ type Service struct {
 	Name string `json:"name"`
 	// "running", "starting", "waiting", "failed", "promoted", "stopping", "contained", "fencing",
 	// "lost", "stopped" or "blocked"
-	State  string `json:"state"`
-	Holder string `json:"holder"` // the node that runs it. Empty: none
-	Epoch  uint64 `json:"epoch"`  // number of its latest assignment to a node
-	Since  string `json:"since"`  // when the service entered this state
-	Reason string `json:"reason"` // why the service is in this state
+	State string `json:"state"`
+	// what keepone can say about it now: "running", "paused", "may-be-down", "down", "stopped" or "not-known"
+	Condition Condition `json:"condition"`
+	Holder    string    `json:"holder"` // the node that runs it. Empty: none
+	Epoch     uint64    `json:"epoch"`  // number of its latest assignment to a node
+	Since     string    `json:"since"`  // when the service entered this state
+	Reason    string    `json:"reason"` // why the service is in this state
 	// nodes that can take over now, the best first. Under Pacemaker only those on which Pacemaker would start the
 	// service
 	Next      []string `json:"next"`
@@ -221,18 +226,19 @@ func NewStatus(snapshot api.Snapshot, features []Feature) Status {
 	}
 	for _, name := range b.state.NodeNames() {
 		node := b.node(b.state.Nodes[name])
-		node.Spared = b.spared(name)
+		node.Spared, node.Condition = b.spared(name), b.conditionOfNode(b.state.Nodes[name])
 		s.Nodes = append(s.Nodes, node)
 	}
 	for _, spec := range b.state.Spec.Hosts {
 		host := b.host(spec)
-		host.Spared = b.spared(spec.Name)
+		host.Spared, host.Condition = b.spared(spec.Name), b.conditionOfHost(host)
 		s.Hosts = append(s.Hosts, host)
 	}
 	excluded := ExcludedNodes(snapshot, features)
 	for _, name := range b.services() {
 		svc := b.service(b.state.Services[name])
 		svc.Next = slices.DeleteFunc(svc.Next, func(node string) bool { return excluded[core.NodeName(node)] != "" })
+		svc.Condition = b.conditionOfService(svc)
 		s.Services = append(s.Services, svc)
 	}
 	for _, r := range b.state.Requests {
@@ -250,6 +256,7 @@ func NewStatus(snapshot api.Snapshot, features []Feature) Status {
 	found := b.problems(s)
 	s.Problems, s.unknownKinds = found.All(), found.unknown
 	s.Cards = b.cards(s)
+	s.Summary = s.summary()
 	return s
 }
 

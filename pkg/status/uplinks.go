@@ -57,6 +57,8 @@ func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 	default:
 		return
 	}
+	to, _ := core.NetworkMove(b.state, b.facts.View, b.facts.Now, name)
+	f.MayPass = lost.Problem != "" && (lost.For < patience || (to != "" && !b.state.Maintenance.On))
 	list.AddAs(RankServiceDown, f)
 }
 

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -37,8 +38,10 @@ type answer struct {
 }
 
 func main() {
+	checksCertificates := flag.Bool("check-certificates", false, "behave like a browser that has not imported the cluster's CA")
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Stdin, os.Stdout)
+	err := run(ctx, *checksCertificates, os.Stdin, os.Stdout)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "browser:", err)
@@ -46,7 +49,7 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, in io.Reader, out io.Writer) (err error) {
+func run(ctx context.Context, checksCertificates bool, in io.Reader, out io.Writer) (err error) {
 	profile, err := os.MkdirTemp("", "keepone-browser-")
 	if err != nil {
 		return err
@@ -56,8 +59,8 @@ func run(ctx context.Context, in io.Reader, out io.Writer) (err error) {
 		chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.UserDataDir(profile),
 		chromedp.Flag("disable-dev-shm-usage", true),
-		chromedp.NoSandbox,                               // the lab runs as root
-		chromedp.Flag("ignore-certificate-errors", true), // the cluster's own CA signs them
+		chromedp.NoSandbox, // the lab runs as root
+		chromedp.Flag("ignore-certificate-errors", !checksCertificates),
 		// It reaches only nodes of the lab and this machine.
 		chromedp.Flag("proxy-server", "direct://"),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 10.*, EXCLUDE 127.0.0.1"),

@@ -24,8 +24,9 @@ type checks struct {
 	down          []time.Duration // by service: since when it does not run although it could; 0: it runs, or it can't
 	lone          time.Duration   // how long a service may be down, if there is only one fault; 0: no limit
 	failovers     int
-	commits       int              // since counted
-	counted       time.Duration    // when the present stormWindow began
+	commits       int           // since counted
+	counted       time.Duration // when the present stormWindow began
+	picture       pictureWatch
 	stepped       func(core.State) // a test looks at each new State; nil: none does
 }
 
@@ -54,6 +55,7 @@ func (c *checks) after() {
 		c.contained()
 		c.watchdogReset()
 		c.progress()
+		c.checkPicture()
 	}
 	if c.w.shape.Plans && c.w.now-c.lookedAtPlans >= time.Second {
 		c.lookedAtPlans = c.w.now

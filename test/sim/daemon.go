@@ -113,6 +113,10 @@ func (n *node) startDaemon() {
 		})
 		n.spawn(d, func(p *process) {
 			p.await(forever, func() bool { return d.ready })
+			d.frontEnd.Power.KeepCounting(p.ctx(p.within(0)))
+		})
+		n.spawn(d, func(p *process) {
+			p.await(forever, func() bool { return d.ready })
 			d.frontEnd.KeepReconciled(p.ctx(p.within(0)))
 		})
 	}

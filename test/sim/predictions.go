@@ -94,7 +94,7 @@ func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.Protection
 	snapshot := w.snapshot()
 	holder := w.where("holder").name
 	own := snapshot.Facts.Own[holder]
-	opennebula.OwnProtection.Set(&own.Extra, map[core.ServiceName]opennebula.ProtectionReading{service(0): {Summary: vms.Summary, At: vms.At, Basis: vms.Basis}})
+	opennebula.OwnProtection.Set(&own.Extra, map[core.ServiceName]opennebula.ProtectionReading{service(0): vms.Reading()})
 	snapshot.Facts.Own[holder] = own
 	loss := whatif.Loss{Node: lost.name, Unplugged: isUnplugged, Ceph: w.surveyCeph().Survey.Recovery(core.NodeSpec{Name: lost.name})}
 	whatIf, err := report.NewWhatIf(snapshot, statusFeatures, loss)
@@ -118,7 +118,9 @@ func (w *World) verdicts(lost *node, isUnplugged bool, vms opennebula.Protection
 		all = append(all, v)
 	}
 	all = append(all, w.verdictsOnVMs(lost, isUnplugged, vms, whatIf)...)
-	return append(all, summaries(status.NewStatus(snapshot, statusFeatures), isUnplugged, all)...)
+	s := status.NewStatus(snapshot, statusFeatures)
+	w.checks.checkProtectionIn(s, vms)
+	return append(all, summaries(s, isUnplugged, all)...)
 }
 
 // waitOf returns the announced wait for a machine whose BMC can't show that it is off.

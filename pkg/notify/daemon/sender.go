@@ -35,7 +35,8 @@ func Register(d *plugin.Daemon) {
 	server{d.Requests, t}.handle()
 	d.Own = append(d.Own, messages.AddOwn)
 	recorder := &AlertRecorder{Cluster: d.Requests.Cluster, Leads: d.Leads, Facts: d.Requests.Facts, Features: d.Views, Log: d.Log}
-	d.WhenCurrent(messages.Run, recorder.Run)
+	keeper := IncidentKeeper{Cluster: d.Requests.Cluster, Leads: d.Leads, Facts: d.Requests.Facts, Features: d.Views, Log: d.Log}
+	d.WhenCurrent(messages.Run, recorder.Run, keeper.Run)
 }
 
 // member implements notify.Cluster.

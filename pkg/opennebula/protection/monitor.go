@@ -4,16 +4,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
@@ -29,8 +26,8 @@ type Config struct {
 	Cluster Cluster
 	// Read reads a front-end on this node, and returns the result of Assess.
 	Read func(context.Context, core.ServiceName) (opennebula.ProtectionReport, error)
-	// ListVMs returns the short form of the VMs of a front-end on this node.
-	ListVMs func(context.Context, core.ServiceName) ([]oned.VM, error)
+	// ViewBasis returns the present opennebula.ViewBasis, or "" if no leader responds.
+	ViewBasis func(context.Context, core.ServiceName) string
 	// HasNews reports whether a trial has had another result since the last reading.
 	HasNews func(core.ServiceName) bool
 	// HasPlan reports whether a roll or a power plan is under way.
@@ -49,13 +46,14 @@ type Monitor struct {
 	// requested contains the front-ends that Run is to read for a caller who may not wait. It closes each channel afterwards.
 	requested map[core.ServiceName]chan struct{}
 
-	listedAt map[core.ServiceName]time.Time // of the last search for VMs that have started. Only Run uses it
+	viewedAt map[core.ServiceName]time.Time // of the last request for the leader's observations. Only Run uses it
 }
 
 // reading is the newest result for a front-end. The zero value is due immediately.
 type reading struct {
 	report opennebula.ProtectionReport
 	basis  string
+	census uint64 // opennebula.CensusVersion. A new VM is not covered by a storage fence until a reading has inspected it
 	began  core.Time
 	trends map[int]trend
 
@@ -78,10 +76,8 @@ const (
 	newsDivisor = 5
 	// A caller that watches gets a new reading after watchFactor rests, so it costs at most 1% of the time.
 	watchFactor = 10
-	// The search for VMs that have started is repeated after searchFactor rests, and at least minSearchPause. A new VM does not
-	// start elsewhere after a storage fence until a reading has inspected it.
-	searchFactor   = 3
-	minSearchPause = 10 * time.Second
+	// viewEvery is the pause between two requests for the leader's observations while nobody asks for a report.
+	viewEvery = 10 * time.Second
 	// commitTimeout covers an election.
 	commitTimeout = 10 * time.Second
 )
@@ -90,7 +86,7 @@ const (
 func NewMonitor(c Config) *Monitor {
 	m := &Monitor{
 		Config: c, turn: make(chan struct{}, 1), wake: make(chan struct{}, 1), readings: map[core.ServiceName]reading{},
-		requested: map[core.ServiceName]chan struct{}{}, listedAt: map[core.ServiceName]time.Time{},
+		requested: map[core.ServiceName]chan struct{}{}, viewedAt: map[core.ServiceName]time.Time{},
 	}
 	m.turn <- struct{}{}
 	return m
@@ -181,11 +177,16 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 	}
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
-	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service) || m.HasNews(service)
+	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service) || m.HasNews(service) ||
+		last.census != opennebula.CensusVersion(state, service)
 	if m.isResting(ctx, service, last) || opennebula.IsRestarting(state, service, m.Cluster.Now()) {
 		return false
 	}
-	return isOutdated || m.searchStartedVMs(ctx, service, last)
+	if isOutdated || clock.Since(ctx, m.viewedAt[service]) < viewEvery {
+		return isOutdated
+	}
+	m.viewedAt[service] = clock.Now(ctx)
+	return m.isOutdated(ctx, service, last)
 }
 
 // isResting reports whether a reading is too recent for another one, as long as the cluster has not changed.
@@ -195,27 +196,6 @@ func (m *Monitor) isResting(ctx context.Context, service core.ServiceName, last 
 		rest = min(max(rest/newsDivisor, minRest), rest)
 	}
 	return clock.Since(ctx, last.ended) < rest
-}
-
-// searchStartedVMs reports whether a VM runs that did not at the last reading. It queries OpenNebula only if a search is due.
-func (m *Monitor) searchStartedVMs(ctx context.Context, service core.ServiceName, last reading) bool {
-	pause := max(searchFactor*last.rest, minSearchPause)
-	isDue := clock.Since(ctx, last.ended) >= pause && clock.Since(ctx, m.listedAt[service]) >= pause
-	if !isDue || last.report.Summary.Unknown != "" {
-		return false
-	}
-	m.listedAt[service] = clock.Now(ctx)
-	ctx, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
-	defer cancel()
-	vms, _ := m.ListVMs(ctx, service) // the next regular reading reports a failure
-	known := map[int]opennebula.VMProtection{}
-	for _, vm := range last.report.VMs {
-		known[vm.ID] = vm
-	}
-	return slices.ContainsFunc(vms, func(vm oned.VM) bool {
-		state := vmstate.OfListed(vm)
-		return state.Phase == vmstate.Running && (known[vm.ID].State != state.Name || known[vm.ID].Host != core.Truncate(vm.Host, maxName))
-	})
 }
 
 func (m *Monitor) last(service core.ServiceName) reading {
@@ -233,7 +213,7 @@ func (m *Monitor) Readings() map[core.ServiceName]opennebula.ProtectionReading {
 	}
 	all := map[core.ServiceName]opennebula.ProtectionReading{}
 	for service, r := range m.readings {
-		all[service] = opennebula.ProtectionReading{Summary: r.report.Summary, At: r.began, Basis: r.basis}
+		all[service] = m.reportOf(r).Reading()
 	}
 	return all
 }
@@ -247,7 +227,7 @@ func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (openneb
 	defer func() { m.turn <- struct{}{} }()
 	state, _ := m.Cluster.Watch()
 	current := m.last(service)
-	isFresh := m.isResting(ctx, service, current) && current.basis == opennebula.ProtectionBasis(&state, service)
+	isFresh := m.isResting(ctx, service, current) && !m.isOutdated(ctx, service, current)
 	if !isFresh {
 		current = m.read(ctx, &state, service, current)
 		if err := ctx.Err(); err != nil { // a canceled request says nothing about OpenNebula
@@ -268,7 +248,7 @@ func (m *Monitor) Recent(ctx context.Context, service core.ServiceName, patience
 	if last.ended.IsZero() || last.report.Summary.Unknown != "" { // there is nothing to show instead
 		return m.Report(ctx, service)
 	}
-	if m.isOutdated(service, last) || !m.isResting(ctx, service, last) {
+	if m.isOutdated(ctx, service, last) || !m.isResting(ctx, service, last) {
 		if _, err := clock.Wait(ctx, patience, m.request(service)); err != nil {
 			return opennebula.ProtectionReport{}, err
 		}
@@ -277,7 +257,7 @@ func (m *Monitor) Recent(ctx context.Context, service core.ServiceName, patience
 	switch {
 	case newest.ended.IsZero():
 		return opennebula.ProtectionReport{Summary: opennebula.UnknownProtection(service, "the front-end has just left this node")}, nil
-	case newest.report.Summary.Unknown != "" || !m.isOutdated(service, newest):
+	case newest.report.Summary.Unknown != "" || !m.isOutdated(ctx, service, newest):
 		return m.reportOf(newest), nil
 	case !newest.ended.Equal(last.ended): // readings are quick, and one often changes the cluster itself
 		return m.Report(ctx, service)
@@ -286,9 +266,13 @@ func (m *Monitor) Recent(ctx context.Context, service core.ServiceName, patience
 }
 
 // isOutdated reports whether the cluster has changed since a reading began.
-func (m *Monitor) isOutdated(service core.ServiceName, r reading) bool {
+func (m *Monitor) isOutdated(ctx context.Context, service core.ServiceName, r reading) bool {
 	state, _ := m.Cluster.Watch()
-	return r.basis != opennebula.ProtectionBasis(&state, service)
+	if hasChanged := r.basis != opennebula.ProtectionBasis(&state, service); hasChanged || r.report.ViewBasis == "" {
+		return hasChanged
+	}
+	view := m.ViewBasis(ctx, service)
+	return view != "" && view != r.report.ViewBasis
 }
 
 // Watch is Report for a caller that repeats its request. It returns the last reading unless that is much older than it took.
@@ -296,7 +280,7 @@ func (m *Monitor) Watch(ctx context.Context, service core.ServiceName) (opennebu
 	state, _ := m.Cluster.Watch()
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
-	isCurrent := age < min(watchFactor*last.rest, opennebula.ProtectionInterval) && !m.isOutdated(service, last)
+	isCurrent := age < min(watchFactor*last.rest, opennebula.ProtectionInterval) && !m.isOutdated(ctx, service, last)
 	isRestarting := opennebula.IsRestarting(&state, service, m.Cluster.Now())
 	if !isCurrent && age >= last.rest && !isRestarting {
 		m.readUnlessRestarting(ctx, service)
@@ -316,7 +300,7 @@ func (m *Monitor) reportOf(r reading) opennebula.ProtectionReport {
 
 // read returns the reading that follows last.
 func (m *Monitor) read(ctx context.Context, state *core.State, service core.ServiceName, last reading) reading {
-	next := reading{basis: opennebula.ProtectionBasis(state, service), began: m.Cluster.Now(), trends: last.trends}
+	next := reading{basis: opennebula.ProtectionBasis(state, service), census: opennebula.CensusVersion(state, service), began: m.Cluster.Now(), trends: last.trends}
 	began := clock.Now(ctx)
 	limited, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
 	defer cancel()
@@ -339,6 +323,7 @@ func (m *Monitor) read(ctx context.Context, state *core.State, service core.Serv
 	next.report = found
 	c := circumstancesOf(state, found.Hosts, m.HasPlan(state))
 	c.needsSetup = opennebula.NeedsSetup(state, service)
+	next.report.Lacking = c.lackingOf(found.VMs)
 	next.trends, next.report.Summary.AtRisk = nextTrends(last.trends, found.VMs, c, next.began)
 	if next.basis != last.basis && found.Summary.VMs.Protected < found.Summary.VMs.Wanted() { // often only for some seconds
 		next.interval = tick

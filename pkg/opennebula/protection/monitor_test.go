@@ -16,7 +16,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
@@ -36,7 +35,7 @@ type fixture struct {
 	hasPlan  bool
 	readings int
 	takes    time.Duration // a reading
-	listed   []oned.VM
+	view     string        // its ViewBasis
 }
 
 // longEnough is the time after which a change has been reported.
@@ -64,7 +63,7 @@ func inFixture(t *testing.T, test func(*fixture)) {
 // start replaces the Monitor by one without memory, as a failover does.
 func (f *fixture) start() {
 	f.stop()
-	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, ListVMs: f.listVMs, HasNews: func(core.ServiceName) bool { return f.hasNews.Load() }, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
+	f.monitor = NewMonitor(Config{Node: "a", Cluster: f, Read: f.read, ViewBasis: f.viewBasis, HasNews: func(core.ServiceName) bool { return f.hasNews.Load() }, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { f.monitor.Run(ctx) })
@@ -110,13 +109,13 @@ func (f *fixture) read(ctx context.Context, _ core.ServiceName) (opennebula.Prot
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.readings++
-	return opennebula.ProtectionReport{VMs: slices.Clone(f.vms), Hosts: f.hosts}, f.failure
+	return opennebula.ProtectionReport{VMs: slices.Clone(f.vms), Hosts: f.hosts, ViewBasis: f.view}, f.failure
 }
 
-func (f *fixture) listVMs(context.Context, core.ServiceName) ([]oned.VM, error) {
+func (f *fixture) viewBasis(context.Context, core.ServiceName) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.listed, nil
+	return f.view
 }
 
 // change makes a change, and lets time pass. It returns the number of readings in that time.
@@ -356,16 +355,45 @@ func TestVMThatHasStartedIsReadSoon(t *testing.T) {
 		for f.change(time.Second, func() {}) == 0 { // until just after a regular reading
 		}
 		started := func() {
-			f.listed = []oned.VM{{ID: 1, State: oned.StateActive, LCM: oned.LCMRunning}}
+			f.state.Tables[opennebula.Censuses.Name] = map[string]core.Row{"front": {Version: 7}}
 			f.vms = append(f.vms, opennebula.VMProtection{ID: 1, State: "RUNNING"})
 		}
-		if readings := f.change(minSearchPause+tick, started); readings != 1 {
+		if readings := f.change(minRest+tick, started); readings != 1 {
 			t.Errorf("%d readings after the start", readings)
 		}
 		if readings := f.change(2*time.Minute, func() {}); readings != 0 {
 			t.Errorf("%d readings without a start", readings)
 		}
 	})
+}
+
+func TestChangeOfTheLeadersViewIsReadSoon(t *testing.T) {
+	inFixture(t, func(f *fixture) {
+		f.change(time.Hour, func() { f.view = "a link is missing" })
+		for f.change(time.Second, func() {}) == 0 { // until just after a regular reading
+		}
+		if readings := f.change(viewEvery+tick, func() { f.view = "all is well" }); readings != 1 {
+			t.Errorf("%d readings after the change", readings)
+		}
+	})
+}
+
+func TestPlannedWorkDoesNotHideUnprotectedVMs(t *testing.T) {
+	vms := []opennebula.VMProtection{unprotected(1), vmWith(2, opennebula.ProtectionNone, opennebula.ReasonPCI), vmWith(3, opennebula.ProtectionBMCOnly, opennebula.ReasonOutsideCeph)}
+	for name, c := range map[string]struct {
+		circumstances
+		count, exposed, atRisk int
+	}{
+		"at rest":     {circumstances{}, 3, 2, 2},
+		"a drain":     {circumstances{hasDrain: true}, 3, 2, 1},
+		"a roll":      {circumstances{plannedWork: true, hasDrain: true}, 1, 1, 1},
+		"a lost host": {circumstances{lostMachine: true}, 1, 1, 1},
+	} {
+		_, atRisk := nextTrends(nil, vms, c.circumstances, 0)
+		if l := c.lackingOf(vms); l.Count != c.count || l.Exposed != c.exposed || atRisk != c.atRisk {
+			t.Errorf("%s: %d at risk, %+v", name, atRisk, l)
+		}
+	}
 }
 
 func TestImpatientCallerGetsTheLastValidReading(t *testing.T) {

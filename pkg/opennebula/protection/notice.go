@@ -53,6 +53,7 @@ const (
 // circumstances are what explains missing protection, and is known to the operator already.
 type circumstances struct {
 	plannedWork bool
+	hasDrain    bool // which can last for days, so the status warns meanwhile
 	lostMachine bool
 	needsSetup  bool // so restarts are not disabled on purpose
 }
@@ -65,7 +66,7 @@ func circumstancesOf(state *core.State, hosts []opennebula.HostProtection, hasPl
 	}
 	for _, node := range state.Nodes {
 		if node.Standby {
-			c.plannedWork = true
+			c.hasDrain = true
 		}
 		if node.State != core.NodeOnline {
 			c.lostMachine = true
@@ -86,12 +87,35 @@ func (c circumstances) riskOf(vm opennebula.VMProtection) risk {
 		return safe
 	case c.needsSetup:
 		return atRisk
-	case c.plannedWork, hasKind(vm.Reasons, opennebula.ReasonHostLost, opennebula.ReasonRestartDisabled, opennebula.ReasonNotKVM):
+	case c.explain(vm), hasKind(vm.Reasons, opennebula.ReasonRestartDisabled, opennebula.ReasonNotKVM):
 		return undecided
-	case c.lostMachine && !isTiedToHost(vm):
+	case c.hasDrain && !isTiedToHost(vm):
 		return undecided
 	}
 	return atRisk
+}
+
+// explain reports whether another card of the status is about the likely cause of a VM's lack of protection.
+func (c circumstances) explain(vm opennebula.VMProtection) bool {
+	isDisturbed := c.plannedWork || c.lostMachine
+	return hasKind(vm.Reasons, opennebula.ReasonHostLost) || (isDisturbed && !isTiedToHost(vm))
+}
+
+// lackingOf returns the VMs for the card of the status.
+func (c circumstances) lackingOf(vms []opennebula.VMProtection) opennebula.Lacking {
+	c.hasDrain = false
+	var lacking []opennebula.VMProtection
+	exposed := 0
+	for _, vm := range vms {
+		isExposed := c.riskOf(vm) == atRisk
+		if isExposed {
+			exposed++
+		}
+		if isExposed || (vm.Protection.IsLacking() && vm.Protection != opennebula.ProtectionUnknown && !c.explain(vm)) {
+			lacking = append(lacking, vm)
+		}
+	}
+	return opennebula.NewLacking(lacking, exposed)
 }
 
 // trend is the risk of a VM, and the first of the consecutive readings that have found it.

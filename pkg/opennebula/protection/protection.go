@@ -99,6 +99,7 @@ const (
 // Assess returns the protection of all VMs and hosts. It leaves Summary.Age and Summary.AtRisk to the Monitor.
 func Assess(in Input) (opennebula.ProtectionReport, error) {
 	out := opennebula.ProtectionReport{Summary: opennebula.ProtectionSummary{Service: string(in.Service), CriticalNames: []string{}}}
+	out.ViewBasis = opennebula.ViewBasis(in.Snapshot, in.Service)
 	obstacles := opennebula.FenceObstacles(&in.Snapshot.State, in.Service)
 	for _, wait := range opennebula.CrashedOf(&in.Snapshot.State, in.Service).Waits {
 		in.crashed = append(in.crashed, wait.VMs...)
@@ -171,7 +172,7 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 	state := vmstate.OfListed(vm.VM)
 	out := opennebula.VMProtection{
 		Service: string(in.Service), ID: vm.ID, Name: core.Truncate(vm.Name, maxName), State: state.Name, Priority: vm.Priority,
-		Reasons: []opennebula.Reason{},
+		Condition: state.Condition(), Reasons: []opennebula.Reason{},
 	}
 	if slices.Contains([]int{oned.StateActive, oned.StatePoweroff, oned.StateSuspended}, vm.State) {
 		out.Host = core.Truncate(vm.Host, maxName)

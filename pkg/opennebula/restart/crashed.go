@@ -85,6 +85,9 @@ func (r *recorder) storeCrashed(ctx context.Context, state *core.State, s *decid
 	row.Closed = slices.DeleteFunc(row.Closed, func(c opennebula.Crash) bool { return isForgotten(s, c) })
 	row.Waits = waitsOf(s, p, row.DownVMs())
 	report := crashReport(s, reported)
+	if report != nil && s.Crashes.Restarts {
+		report.Facts.Affected = ifStorable(state, restartedAfter(s, reported))
+	}
 	if report == nil {
 		report = faultReport(s.Crashes.Survived)
 		row.Closed = append(row.Closed, closedFaults(s.Crashes.Survived, s.At)...)

@@ -231,7 +231,7 @@ const (
 func (l *loss) nextReport(now core.Time) (opennebula.LastReport, bool) {
 	row := l.row()
 	running, waiting := row.Counts()
-	is := opennebula.LastReport{At: now, Running: running, Down: len(row.DownVMs()), Obstacle: l.Obstacle != ""}
+	is := opennebula.LastReport{At: now, Running: running, Down: len(row.DownVMs()), Obstacle: l.Obstacle != "", MayPass: l.MayPass}
 	was := l.Told
 	was.At = now
 	isNewCount := is.Down != was.Down || is.Running != was.Running
@@ -258,7 +258,7 @@ func (l *loss) nextReport(now core.Time) (opennebula.LastReport, bool) {
 const storeTimeout = 5 * time.Second
 
 // store commits the row if it has changed. The commit is refused if another holder has changed the row since state.
-func (r *recorder) store(ctx context.Context, state *core.State, l *loss) error {
+func (r *recorder) store(ctx context.Context, state *core.State, s *decide.Inventory, l *loss) error {
 	name := l.machine.Name
 	key := opennebula.LossKey(r.Service, name)
 	report, isDue := l.nextReport(r.Cluster.Now())
@@ -282,6 +282,7 @@ func (r *recorder) store(ctx context.Context, state *core.State, l *loss) error 
 		c.Proof = l.Proof
 		c.Reason = l.row().Reason(name)
 		c.Facts = l.row().Facts(name)
+		c.Facts.Affected = ifStorable(state, r.started.affectedBy(s, l.row()))
 		c.Phases = l.Times.Phases()
 	}
 	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)

@@ -59,11 +59,12 @@ func (f *fenceRequester) prepareFences(ctx context.Context, state *core.State, m
 type fenceTry struct {
 	silence core.Time // the last heartbeat before it
 
-	mu      sync.Mutex
-	open    bool
-	failure string
-	next    time.Time
-	pause   time.Duration
+	mu        sync.Mutex
+	open      bool
+	failure   string
+	next      time.Time
+	pause     time.Duration
+	isRefused bool // the failure is a refusal, because the machine seems well
 }
 
 func (t *fenceTry) isOpen() bool {
@@ -186,11 +187,19 @@ func (l *loss) withhold(state *core.State, verdict core.Verdict) {
 	case verdict.Waits():
 		l.Obstacle = fmt.Sprintf("%s is not fenced yet, because %s", name, verdict.Reason)
 		l.Advice = status.SkipWait(state, name)
+		l.MayPass = true
 	default:
 		l.Obstacle = fmt.Sprintf("%s is silent, and is not powered off, because %s", name, verdict.Reason)
 		l.Advice = ifItHangs(name)
+		l.MayPass = l.isBrief() && slices.Contains(signsOfDisturbance, verdict.Rule)
 	}
 }
+
+// signsOfDisturbance are the objections of the gate that a failed network causes.
+var signsOfDisturbance = []core.GateRule{core.RuleAlive, core.RuleVMsWork, core.RuleMostHosts, core.RuleNoResponse, core.RuleQuorum, core.RuleCephNeedsIt}
+
+// isBrief reports whether the machine has been silent for less time than a switch needs to reboot.
+func (l *loss) isBrief() bool { return l.machine.Silent < core.NetworkEventWait }
 
 // mayBeUnderMaintenance reports whether an operator or a drain has taken the host out of use. The restart does that too: it
 // disables a lost host, and sets a host offline to start its monitoring agent.
@@ -225,6 +234,7 @@ func (f *fenceRequester) explainNoStorageFence(l *loss, obstacle opennebula.Fenc
 		l.Advice += ". A switched PDU as a second fence device would protect VMs whose disks are not all on Ceph"
 		return
 	}
+	l.MayPass = l.isBrief() && obstacle.MayPass()
 	l.Obstacle += ". It is not cut off from Ceph, because " + obstacle.Text()
 	if obstacle.Kind == opennebula.FenceSignOfLife {
 		l.Advice = "It still runs, so try to repair its network first. If that fails: " + l.Advice
@@ -252,6 +262,7 @@ func (f *fenceRequester) requestFence(ctx context.Context, l *loss) string {
 	}
 	try.mu.Lock()
 	defer try.mu.Unlock()
+	l.MayPass = try.isRefused && l.isBrief()
 	if try.open || clock.Now(ctx).Before(try.next) {
 		return try.failure
 	}
@@ -266,6 +277,7 @@ func (f *fenceRequester) requestFence(ctx context.Context, l *loss) string {
 			try.pause = firstFencePause
 		}
 		try.open, try.failure = false, ""
+		try.isRefused = rpc.IsRefused(err)
 		try.next = clock.Now(ctx).Add(try.pause)
 		if err != nil {
 			try.failure = core.Truncate(strings.TrimSuffix(err.Error(), "."), 2*decide.MaxReason)

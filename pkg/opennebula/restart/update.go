@@ -24,6 +24,7 @@ type recorder struct {
 	connections *connections
 
 	restarted []int // VMs that run again since this pass
+	started   startedVMs
 }
 
 // storeAll enters the decisions into the rows, and commits them. It returns how soon the next pass is needed.
@@ -39,7 +40,7 @@ func (r *recorder) storeAll(ctx context.Context, w *work, s *decide.Inventory, d
 	next := paceNone
 	for _, l := range w.losses {
 		next = max(next, r.update(ctx, &w.state, s, l, d.plan))
-		if err := r.store(ctx, &w.state, l); err != nil {
+		if err := r.store(ctx, &w.state, s, l); err != nil {
 			return paceWatch, err
 		}
 	}
@@ -55,7 +56,7 @@ func (r *recorder) storeAll(ctx context.Context, w *work, s *decide.Inventory, d
 // needs the next pass.
 func (r *recorder) update(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, p decide.Plan) pace {
 	l.Obstacle, l.Advice = "", ""
-	l.NeedsConfirmation = false
+	l.NeedsConfirmation, l.MayPass = false, false
 	l.Unreachable = nil
 	if hasReleased(l.row().AllWaits(), p) {
 		l.Released = s.At
@@ -142,6 +143,7 @@ func (r *recorder) updateProven(ctx context.Context, state *core.State, s *decid
 		next = r.hosts.returnHost(ctx, state, s, l)
 		if l.host.Domains == nil { // only its libvirt can tell which VMs have stopped with the reboot
 			l.addUnreachableVMs(s)
+			l.MayPass = s.At.Sub(l.Down) < bootTime
 		}
 	case l.host.IsOff() && len(l.Pending) == 0 && !r.connections.isWatchingLogins(s, l.host):
 		next = paceNone // its boot causes the next pass
@@ -198,6 +200,7 @@ func (r *recorder) sortOut(s *decide.Inventory, l *loss, p decide.Plan, vms []in
 		isBusy = isBusy || decided.IsBusy()
 	}
 	l.Running = running
+	r.started.note(s, restarted, l.Times.Ran)
 	r.restarted = append(r.restarted, restarted...)
 	for _, name := range s.NamesOf(restarted) {
 		l.RunningNames = opennebula.AddName(l.RunningNames, name)

@@ -45,7 +45,7 @@ type protectionServer struct {
 
 // Register adds the restart of VMs, and the readings of their protection, to a daemon.
 func (s *Server) Register(d *plugin.Daemon) {
-	d.WhenCurrent(s.KeepRestarting, s.keepFilesCurrent, s.keepTrying)
+	d.WhenCurrent(s.KeepRestarting, s.KeepCounting, s.keepFilesCurrent, s.keepTrying)
 	p := s.newProtectionServer(d.Survey, s.IsPlanActive)
 	requests.Handle(s.Server, opennebula.MethodProtection, rpc.AccessRead, p.list)
 	d.Peers.Handle(peerProtection, p.servePeer)
@@ -63,7 +63,7 @@ func (s *Server) ReadProtection(ctx context.Context, service core.ServiceName, f
 func (s *Server) newProtectionServer(surveyCeph func(context.Context) (api.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
 	p := &protectionServer{Server: s, surveyCeph: surveyCeph, inspectors: map[core.ServiceName]*protection.Inspector{}}
 	p.monitor = protection.NewMonitor(protection.Config{
-		Node: s.Node, Cluster: s.Cluster, Read: p.read, ListVMs: p.listVMs, HasPlan: hasPlan, Log: s.Log,
+		Node: s.Node, Cluster: s.Cluster, Read: p.read, ViewBasis: p.viewBasis, HasPlan: hasPlan, Log: s.Log,
 		HasNews: func(service core.ServiceName) bool { return s.trialRunner(service).HasNews() },
 	})
 	return p
@@ -84,7 +84,7 @@ func (p *protectionServer) refresh(ctx context.Context, facts *api.Facts) {
 		}
 		readings := map[core.ServiceName]opennebula.ProtectionReading{}
 		maps.Copy(readings, opennebula.OwnProtection.Of(own.Extra))
-		readings[service] = opennebula.ProtectionReading{Summary: found.Summary, At: found.At, Basis: found.Basis}
+		readings[service] = found.Reading()
 		own.Extra = maps.Clone(own.Extra) // the leader shares it with other callers
 		opennebula.OwnProtection.Set(&own.Extra, readings)
 		facts.Own[holder] = own
@@ -170,12 +170,12 @@ func (p *protectionServer) readFor(ctx context.Context, request opennebula.Prote
 	return p.monitor.Report(ctx, request.Service)
 }
 
-func (p *protectionServer) listVMs(ctx context.Context, service core.ServiceName) ([]oned.VM, error) {
-	cloud, err := p.Cloud(service)
-	if err != nil {
-		return nil, err
+func (p *protectionServer) viewBasis(ctx context.Context, service core.ServiceName) string {
+	facts := p.Facts(ctx)
+	if !facts.Quorum || !facts.View.Settled {
+		return ""
 	}
-	return cloud.VMs(ctx)
+	return opennebula.ViewBasis(api.Snapshot{State: p.Cluster.State(), Facts: facts}, service)
 }
 
 // read takes one reading of a front-end on this node.

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 // Phase groups the states that are treated alike.
@@ -208,6 +209,18 @@ func (s State) IsMeantToRun() bool {
 	default:
 		return false
 	}
+}
+
+// Condition returns what the state alone says about the VM's process: running, not known, or off.
+func (s State) Condition() opennebula.VMCondition {
+	hasProcess := s.Phase == Running || s.Phase == Busy || s.Phase == Migrating
+	switch {
+	case !s.IsMeantToRun():
+		return opennebula.VMOff
+	case hasProcess && !s.Failed:
+		return opennebula.VMRunning
+	}
+	return opennebula.VMNotKnown
 }
 
 // HasDriver reports whether OpenNebula waits for a driver in this state.

@@ -22,6 +22,7 @@ var (
 	descNode        = describe("node_state", "1 for the current state, 0 for the others.", "node", "state")
 	descHost        = describe("host_state", "1 for the current state of a standalone host, 0 for the others. A host without a guard is \"not watched\" or \"off\".", "host", "state")
 	descService     = describe("service_state", "1 for the current state and holder, 0 for the others. The holder is empty in a state without one.", "service", "state", "holder")
+	descCondition   = describe("service_condition", "1 for what keepone can say about the service now, 0 for the others: running, paused, may-be-down, down, stopped or not-known.", "service", "condition")
 	descEpoch       = describe("service_epoch", "Epoch of the service's latest assignment to a node.", "service")
 	descFailovers   = describe("failovers_total", "Failovers that this node has counted, also before a restart of keeponed.", "service")
 	descSilence     = describe("heartbeat_silent_seconds", "Time since the last heartbeat. Links count from 1. Missing if there was none.", "node", "link")
@@ -55,7 +56,7 @@ type collector struct {
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descBuild, descQuorum, descTolerance, descLeader, descMaintenance, descNode, descHost, descService, descEpoch, descFailovers, descSilence,
+		descBuild, descQuorum, descTolerance, descLeader, descMaintenance, descNode, descHost, descService, descCondition, descEpoch, descFailovers, descSilence,
 		descPowerOffs, descFences, descBMC, descStorage, descNetwork, descCache, descCacheReads, descCacheDirty, descProbe,
 		descProblems, descCertificate, descLease,
 	} {
@@ -111,6 +112,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	for _, s := range st.Services {
 		collectServiceStates(s, candidates(state.Spec, core.ServiceName(s.Name)), gauge)
 		collectService(s, gauge)
+		for _, condition := range status.ServiceConditions {
+			gauge(descCondition, status.Number(s.Condition == condition), s.Name, string(condition))
+		}
 		if cache := s.Cache; cache != nil {
 			for hit, reads := range map[string]uint64{"yes": cache.Hits, "no": cache.Misses} {
 				out <- prometheus.MustNewConstMetric(descCacheReads, prometheus.CounterValue, float64(reads), s.Name, s.Holder, hit)

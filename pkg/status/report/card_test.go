@@ -123,7 +123,7 @@ func TestEachProblemHasOneCard(t *testing.T) {
 // TestNoQuorumOffersNoRecovery: the first step brings nodes back. Recovery is only in the manual.
 func TestNoQuorumOffersNoRecovery(t *testing.T) {
 	cards := status.NewStatus(isolated(), nil).Cards
-	if len(cards) != 1 || cards[0].Steps[0] != "Power on b or w. For b: `keepone power on b`." || strings.Contains(fmt.Sprint(cards[0].Steps), "recover") || cards[0].Manual == nil {
+	if len(cards) != 1 || cards[0].Steps[0] != "If they are off, power on b or w. For b: `keepone power on b`." || strings.Contains(fmt.Sprint(cards[0].Steps), "recover") || cards[0].Manual == nil {
 		t.Errorf("%+v", cards)
 	}
 }

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -15,9 +16,12 @@ func printCards(p *terminal.Printer, s status.Status, l layout) {
 	if len(s.Problems) == 0 {
 		text := terminal.Green.Paint("Nothing is wrong.")
 		for _, svc := range s.Services {
-			if svc.State != status.StateRunning && svc.State != status.StateStopped {
+			if isNotRunning(svc) {
 				text = terminal.Yellow.Paint("Nothing is wrong, but " + svc.Name + " does not respond yet: it is " + svc.State + ".")
 			}
+		}
+		if s.Summary.Urgency == status.UrgencyWait && !slices.ContainsFunc(s.Services, isNotRunning) {
+			text = terminal.Yellow.Paint(s.Summary.Headline + ". " + s.Summary.ToDo)
 		}
 		if len(s.Cards) == 0 && (s.Tolerance.Answer != status.ToleranceNo || s.Maintenance != nil) {
 			p.Line("%s", text)
@@ -34,6 +38,10 @@ func printCards(p *terminal.Printer, s status.Status, l layout) {
 	if !isUrgent && !hasOwnCard && l.short == 0 && len(s.Services) > 0 {
 		printTolerance(p, s.Tolerance)
 	}
+}
+
+func isNotRunning(svc status.Service) bool {
+	return svc.State != status.StateRunning && svc.State != status.StateStopped
 }
 
 func printTolerance(p *terminal.Printer, t status.Tolerance) {
@@ -57,7 +65,9 @@ func printCard(p *terminal.Printer, c status.Card, short, details bool) {
 		mark = "-"
 	case c.Wait && !c.StepsSayWait:
 		title += " Wait."
-	case c.Severity == core.SeverityCritical && !c.Wait:
+	case c.MayPass:
+		title += " This may pass by itself."
+	case c.NeedsAction():
 		mark = terminal.Red.Paint("!")
 	}
 	if short {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/phrase"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
@@ -18,6 +19,8 @@ import (
 type History struct {
 	Schema int     `json:"schema"`
 	Events []Event `json:"events"` // the oldest first
+	// events until this time are no longer stored. Missing if all are, or if the list does not reach back that far
+	GoneUntil time.Time `json:"goneUntil,omitzero"`
 }
 
 // Event is one decision or change.
@@ -55,6 +58,8 @@ type Event struct {
 	// the loss happened while no leader could measure it, so "phases.total" is a lower bound. The event "blackout" contains
 	// an upper bound. Missing otherwise
 	AtLeast bool `json:"atLeast,omitempty"`
+	// number of equal disturbances before this one, whose events have left the history. Missing if there are none
+	Repeats int `json:"repeats,omitempty"`
 
 	Stored core.Event `json:"-"` // for package history
 
@@ -78,6 +83,9 @@ func (e Event) Line() string {
 	line := history.Line(e.Stored)
 	if e.blackout != 0 {
 		line += fmt.Sprintf(". Users waited longer, because the outage began without a leader: see event %d", e.blackout)
+	}
+	if r := e.Stored.Repeats; r != nil {
+		line += fmt.Sprintf(". The same happened %s before, since %s", phrase.Count(r.Count, "time"), r.Since.Local().Format(dateAndTime))
 	}
 	if e.Drill && e.Phases != nil {
 		return "drill: " + line
@@ -188,6 +196,9 @@ func newEvent(e core.Event) Event {
 		To: string(e.To), Epoch: uint64(e.Epoch), Proof: string(e.Proof), Request: e.Request, Fence: e.Fence,
 		Reason: e.Reason, At: e.Wall.UTC().Format("2006-01-02T15:04:05.000Z07:00"), Stored: e,
 	}
+	if e.Repeats != nil {
+		out.Repeats = e.Repeats.Count
+	}
 	if p := e.Phases; p != nil {
 		out.Phases = &Phases{
 			Detect: status.Seconds(p.Detect), Decide: status.Seconds(p.Decide), Fence: status.Seconds(p.Fence), Stop: status.Seconds(p.Stop),
@@ -201,13 +212,21 @@ var toneColors = map[history.Tone]terminal.Color{history.Bad: terminal.Red, hist
 
 // HistoryText writes a History as text.
 func HistoryText(w io.Writer, h History, style terminal.Style) error {
-	return printNewest(w, h.Events, style, printEvents)
+	return printNewest(w, h.Events, style, func(p *terminal.Printer, events []Event) {
+		isWhole := len(events) == len(h.Events)
+		if isWhole && !h.GoneUntil.IsZero() {
+			gap := "Events until " + h.GoneUntil.Local().Format(dateAndTime) + " are no longer stored. `keepone history --incidents` reaches further back."
+			p.Wrap("", "", terminal.Dim.Paint(gap), 0)
+		} else if len(events) == 0 {
+			p.Line("No events yet.")
+		}
+		printEvents(p, events)
+	})
 }
 
+const dateAndTime = "2006-01-02 15:04"
+
 func printEvents(p *terminal.Printer, events []Event) {
-	if len(events) == 0 {
-		p.Line("No events yet.")
-	}
 	day := ""
 	for _, e := range events {
 		local := e.Stored.Wall.Local()

@@ -165,7 +165,7 @@ func withHosts() api.Snapshot {
 func poolFull() api.Snapshot {
 	snapshot := statustest.Healthy()
 	for _, name := range []core.NodeName{"a", "b"} {
-		snapshot.Facts.View.Nodes[name].Report.Ready = map[core.ServiceName]core.Ready{"front": {Reason: "pool rbd is full or at its quota, and Ceph lets each write wait: free space or raise the quota, see `ceph df`"}}
+		snapshot.Facts.View.Nodes[name].Report.Ready = map[core.ServiceName]core.Ready{"front": {CanCutOff: true, Reason: "pool rbd is full or at its quota, and Ceph lets each write wait: free space or raise the quota, see `ceph df`"}}
 	}
 	return snapshot
 }

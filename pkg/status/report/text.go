@@ -172,7 +172,7 @@ func printServices(p *terminal.Printer, st status.Status, l layout) {
 	for _, s := range st.Services {
 		t = append(t, []string{
 			terminal.Bold.Paint(s.Name),
-			stateCell(s.State, st.Seen.FromLeader && !(s.HolderSilent && s.State == status.StateRunning) || s.Holder == st.Seen.By),
+			stateColor(s.StateText()).Paint(s.StateText()),
 			terminal.Dash(s.Holder),
 			p.Style.Ago(s.Since),
 			fmt.Sprint(s.Epoch),
@@ -181,7 +181,7 @@ func printServices(p *terminal.Printer, st status.Status, l layout) {
 		})
 	}
 	printRows(p, t, func(i int) bool {
-		return st.Services[i].State == status.StateRunning && !st.Services[i].HolderSilent
+		return st.Services[i].Condition == status.ConditionRunning
 	}, "%d of %d services are running.", l, "EPOCH", "ADDRESS")
 	if l.step >= stepNoRemarks {
 		return
@@ -220,7 +220,11 @@ func stateColor(state string) terminal.Color {
 	switch state {
 	case status.StateRunning, "online":
 		return terminal.Green
-	case status.StateStarting, status.StatePromoted, status.StateStopping, status.StateWaiting, status.StateStopped, "suspect", "new":
+	case status.StateStarting, status.StatePromoted, status.StateStopping, status.StateWaiting, status.StateStopped, "suspect", "new",
+		string(status.ConditionPaused):
+		return terminal.Yellow
+	}
+	if strings.HasSuffix(state, "?") {
 		return terminal.Yellow
 	}
 	return terminal.Red
@@ -238,7 +242,7 @@ func printNodes(p *terminal.Printer, st status.Status, l layout) {
 	for _, n := range st.Nodes {
 		t = append(t, []string{
 			terminal.Bold.Paint(n.Name),
-			stateCell(n.State, st.Seen.FromLeader || n.Heard),
+			stateCell(n.State, n.Heard || n.State == "new" || n.Condition != status.ConditionNotKnown),
 			p.Style.Ago(n.Since),
 			lastHeardText(n),
 			n.LinksText(),

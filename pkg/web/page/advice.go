@@ -33,27 +33,13 @@ type part struct {
 
 const manual = "https://github.com/keepone-ha/keepone/blob/main/docs/"
 
-// allCards returns the cards of the status and that about unprotected VMs, the worst first. Document and Live compute them once.
+// allCards returns the cards of the status, and the notices about partial protection before its own notices.
 func (v View) allCards() []status.Card {
-	if v.cards != nil {
-		return v.cards
-	}
-	protection, hasCard := v.protectionCard()
-	if !hasCard {
-		return v.Status.Cards
-	}
-	isAboutProtection := func(c status.Card) bool { return strings.HasPrefix(c.ID, opennebula.KindUnprotected.ID) }
-	if at := slices.IndexFunc(v.Status.Cards, isAboutProtection); at >= 0 { // the page can add the names and the reasons
-		cards := slices.Clone(v.Status.Cards)
-		cards[at].Title, cards[at].Text = protection.Title, protection.Text
-		cards[at].Steps = protection.Steps
-		return cards
-	}
 	at := slices.IndexFunc(v.Status.Cards, func(c status.Card) bool { return c.Muted != nil || c.Severity == core.SeverityInfo })
 	if at < 0 {
 		at = len(v.Status.Cards)
 	}
-	return slices.Insert(slices.Clone(v.Status.Cards), at, protection)
+	return slices.Insert(slices.Clone(v.Status.Cards), at, opennebula.PartialProtectionCards(v.Status)...)
 }
 
 // Cards returns the cards, the worst first.
@@ -81,7 +67,9 @@ func (v View) Cards() []card {
 			out.Urgency, out.Word = urgencyNone, "Notice"
 		case c.Wait:
 			out.Urgency, out.Word = urgencyWait, "Wait"
-		case c.Severity == core.SeverityCritical:
+		case c.MayPass:
+			out.Urgency, out.Word = urgencyWait, "May pass"
+		case c.NeedsAction():
 			out.Urgency, out.Word = urgencyNow, "Act now"
 		}
 		for _, step := range c.Steps {

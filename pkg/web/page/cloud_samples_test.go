@@ -3,12 +3,14 @@ package page
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
@@ -174,9 +176,10 @@ func largeCloud(testing.TB) scene {
 // view returns what the page shows of a scene.
 func (c scene) view(t testing.TB, q Query) View {
 	t.Helper()
+	report := c.asHolderReports(t)
 	v := view(t, c.Snapshot, web.RoleOperate)
 	v.Query = q
-	v.SetCloud(Cloud{Readings: []Reading{{Service: "one", Report: c.currentReport(), At: now.Add(-2 * time.Second)}}}, c.Snapshot)
+	v.SetCloud(Cloud{Readings: []Reading{{Service: "one", Report: report, At: now.Add(-2 * time.Second)}}}, c.Snapshot)
 	v.Ceph = &CephHealth{At: now, Status: "HEALTH_OK"}
 	v.CephDaemons = map[string]CephDaemons{"n1": {1, 2}, "n2": {1, 2}, "n3": {1, 2}}
 	ago := func(d time.Duration) string { return now.Add(-d).Format(time.RFC3339) }
@@ -192,5 +195,33 @@ func (c scene) view(t testing.TB, q Query) View {
 func (c scene) currentReport() opennebula.ProtectionReport {
 	report := c.report
 	report.Basis = cmp.Or(report.Basis, opennebula.ProtectionBasis(&c.State, "one"))
+	report.At = c.Facts.Now.Add(-2 * time.Second)
+	var lacking []opennebula.VMProtection
+	for _, vm := range report.VMs {
+		report.Summary.VMs.Add(vm.Protection)
+		if vm.Protection.IsLacking() && c.State.Nodes[core.NodeName(vm.Host)].State != core.NodeFenced {
+			lacking = append(lacking, vm)
+		}
+	}
+	report.Lacking = opennebula.NewLacking(lacking, min(len(lacking), report.Summary.VMs.Unprotected))
+	return report
+}
+
+// asHolderReports adds what the holder stores and reports about its VMs to the snapshot, and returns its reading.
+func (c *scene) asHolderReports(t testing.TB) opennebula.ProtectionReport {
+	var census opennebula.Census
+	for _, vm := range slices.SortedStableFunc(slices.Values(c.report.VMs), func(a, b opennebula.VMProtection) int { return cmp.Compare(a.Host, b.Host) }) {
+		if vm.Protection != opennebula.ProtectionNotRunning {
+			census = census.Add(oned.VM{ID: vm.ID, Name: vm.Name, Host: vm.Host}, opennebula.VMRunning)
+		}
+	}
+	put(t, &c.Snapshot, opennebula.Censuses, "one", census)
+	put(t, &c.Snapshot, opennebula.Setups, "one", opennebula.Setup{})
+	report := c.currentReport()
+	if grant := c.State.Services["one"].Grant; grant != nil {
+		own := c.Facts.Own[grant.Node]
+		opennebula.OwnProtection.Set(&own.Extra, map[core.ServiceName]opennebula.ProtectionReading{"one": report.Reading()})
+		c.Facts.Own[grant.Node] = own
+	}
 	return report
 }

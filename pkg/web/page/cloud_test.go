@@ -41,7 +41,7 @@ func TestEachSceneHasOneHeadlineAndAtMostOneCard(t *testing.T) {
 		never    []string
 	}{
 		"healthy":     {cloud, "6 VMs run, all are protected", urgencyNone, 0, "If it fails, 2 VMs would restart elsewhere", nil},
-		"unprotected": {unprotected, "6 VMs run, 4 are protected", urgencyNone, 1, "If it fails, 2 VMs would stay down", nil},
+		"unprotected": {unprotected, "6 VMs run, 4 are protected", urgencySoon, 1, "If it fails, 2 VMs would stay down", nil},
 		"lost host":   {lostHost, "2 VMs are down: db1, mail", urgencyNow, 1, "Power n2 on", []string{"Nothing is urgent", "tomorrow"}},
 		"on battery":  {onBattery, "On battery: 64%, 13 minutes", urgencySoon, 1, "Below 30%", []string{"Nothing is urgent", "keepone power status"}},
 		"low battery": {
@@ -85,6 +85,13 @@ func TestForecastIsGreenOnlyIfEveryVMComesBackInBothFailures(t *testing.T) {
 			},
 			label{"If its plug is pulled, 1 VM would stay down", urgencySoon},
 		},
+		"only by the storage fence": {
+			func(c *scene) {
+				c.report.VMs[1].Protection, c.report.VMs[1].Target = opennebula.ProtectionStorageOnly, ""
+			},
+			label{"If it fails, its VMs would restart only by the storage fence", urgencySoon},
+		},
+		"the leader sees something else since the reading": {func(c *scene) { c.report.ViewBasis = "other" }, label{Text: "What if it fails? Not known now"}},
 		"not checked": {
 			func(c *scene) { c.report.VMs[1].Protection = opennebula.ProtectionUnknown },
 			label{Text: "What if it fails? Not known now"},
@@ -118,7 +125,7 @@ func TestPageIsNotCalmWhileCephComplains(t *testing.T) {
 
 func TestOldReadingIsMarkedAndPredictsNothing(t *testing.T) {
 	for name, change := range map[string]func(*scene, *Reading){
-		"it is old":             func(_ *scene, r *Reading) { r.At = now.Add(-maxReadingAge - time.Second) },
+		"it is old":             func(_ *scene, r *Reading) { r.Report.At = at(time.Hour) },
 		"the newest has failed": func(_ *scene, r *Reading) { r.Problem = "oned does not respond" },
 		"no quorum":             func(c *scene, _ *Reading) { c.Facts.Quorum = false },
 		"the front-end starts":  func(c *scene, _ *Reading) { c.State.Services["one"].Grant.Phase = core.PhaseStarting },
@@ -129,10 +136,14 @@ func TestOldReadingIsMarkedAndPredictsNothing(t *testing.T) {
 		v := c.view(t, Query{})
 		v.SetCloud(Cloud{Readings: []Reading{reading}}, c.Snapshot)
 		text := textOfPage(t, v)
-		if !strings.Contains(text, "may be out of date") || !strings.Contains(text, "running?") {
+		if !strings.Contains(text, "may be out of date") {
 			t.Errorf("%s: the list is not marked:\n%s", name, text)
 		}
-		if strings.Contains(text, "are protected") || strings.Contains(text, "restarts on") || strings.Contains(text, "would restart") {
+		isBlind := name == "no quorum" || name == "the front-end starts"
+		if isBlind && (strings.Contains(text, "are protected") || !strings.Contains(text, "6 not known")) {
+			t.Errorf("%s: the page counts VMs that keepone can't see:\n%s", name, text)
+		}
+		if strings.Contains(text, "restarts on") || strings.Contains(text, "would restart") {
 			t.Errorf("%s: the page predicts:\n%s", name, text)
 		}
 	}
@@ -147,7 +158,7 @@ func TestCrashedVMIsShownAsDown(t *testing.T) {
 		Waits: opennebula.AddWait(nil, opennebula.ForOperator, "it has reached the limit", db1, "db1"),
 	})
 	first := c.view(t, Query{}).index().all[0]
-	if first.ID != db1 || first.condition != down || first.waitsFor != "it has reached the limit" {
+	if first.ID != db1 || first.Condition != opennebula.VMDown || first.Now.Reason != "it has reached the limit" {
 		t.Errorf("the first VM is %+v", first)
 	}
 }
@@ -188,6 +199,25 @@ func TestQuerySelectsVMs(t *testing.T) {
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("%q: %q, want %q", query, got, want)
+		}
+	}
+}
+
+func TestSearchFindsANameAsItIsDisplayed(t *testing.T) {
+	c := withVMs(healthy(), "two  spaces", "ΟΔΟΣ")
+	for _, search := range []string{"two spaces", "οδος"} {
+		if rows := c.view(t, Query{Search: search}).VMs().Rows; len(rows) != 1 {
+			t.Errorf("%q finds %+v", search, rows)
+		}
+	}
+}
+
+func TestExtensionOfMaintenanceModeOffersOnlyLaterEnds(t *testing.T) {
+	for left, want := range map[time.Duration]string{10 * time.Minute: "1h", 3 * time.Hour: "4h", 3030 * time.Minute: "51h"} {
+		c := confirmation{view(t, maintenance(), web.RoleOperate), Action{Kind: MaintenanceOn}}
+		c.Status.Maintenance.Until = now.Add(left).Format(time.RFC3339)
+		if got := c.usualDuration(); got != want {
+			t.Errorf("with %s left: %s, want %s", left, got, want)
 		}
 	}
 }

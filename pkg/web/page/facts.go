@@ -2,12 +2,14 @@ package page
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // Title returns the title of the window.
@@ -44,12 +46,15 @@ func (v View) Facts() string {
 func (v View) DownFor() string {
 	var longest time.Duration
 	for _, s := range v.Status.Services {
-		if since, known := parseTime(s.DownSince); known && isDown(s) {
+		if since, known := parseTime(s.DownSince); known && s.IsMissed() && s.State != status.StateRunning {
 			longest = max(longest, v.Now.Sub(since))
 		}
 	}
 	if longest <= 0 {
 		return ""
+	}
+	if !slices.ContainsFunc(v.Status.Services, func(s status.Service) bool { return s.IsMissed() && s.Condition != status.ConditionPaused }) {
+		return "Paused for " + terminal.Duration(longest.Seconds()) + "."
 	}
 	return "Down for " + terminal.Duration(longest.Seconds()) + "."
 }

@@ -23,6 +23,8 @@ type forecast struct {
 	Unknown   []string // sentences about what is not known
 	// LacksVMs is true if there is a front-end, and keepone can't log in to it.
 	LacksVMs bool
+	// needsStorageFence is true if some VMs would restart only after their host was cut off from Ceph.
+	needsStorageFence bool
 }
 
 // outcome is the result of one kind of failure.
@@ -47,7 +49,8 @@ func (v View) Selected() *forecast {
 		}
 	}
 	const most = 5
-	f.Advice = adviceFor(opennebula.GroupByReason(lacking), most)
+	groups := opennebula.GroupByReason(lacking)
+	f.Advice = opennebula.AdviceFor(groups[:min(len(groups), most)])
 	return &f
 }
 
@@ -64,8 +67,9 @@ func (v View) forecast(machine string) forecast {
 		f.Unknown = append(f.Unknown, "There is no current prediction for the VMs.")
 	default:
 		f.PowerLoss.addVMs(index.byMachine[machine], (*vm).powerLossTarget)
+		f.needsStorageFence = slices.ContainsFunc(index.byMachine[machine], func(m *vm) bool { return m.isUp() && m.Protection == opennebula.ProtectionStorageOnly })
 		f.Unplugged.addVMs(index.byMachine[machine], func(m *vm) string { return m.UnpluggedTarget })
-		if slices.ContainsFunc(index.byMachine[machine], func(m *vm) bool { return m.isRunning() && m.Protection == opennebula.ProtectionUnknown }) {
+		if slices.ContainsFunc(index.byMachine[machine], func(m *vm) bool { return m.isUp() && m.Protection == opennebula.ProtectionUnknown }) {
 			f.Unknown = append(f.Unknown, "Some VMs have not been checked yet.")
 		}
 	}
@@ -132,7 +136,7 @@ func (o *outcome) addVMs(vms []*vm, target func(*vm) string) {
 	var stay []string
 	for _, m := range vms {
 		switch {
-		case !m.isRunning() || m.Protection == opennebula.ProtectionExcluded || m.Protection == opennebula.ProtectionUnknown:
+		case !m.isUp() || m.Protection == opennebula.ProtectionExcluded || m.Protection == opennebula.ProtectionUnknown:
 		case target(m) == "":
 			stay = append(stay, m.Name)
 		default:
@@ -171,6 +175,8 @@ func (f forecast) summary() label {
 		return label{"If its plug is pulled, " + strings.Join(f.Unplugged.staysDown, " and ") + " would stay down", urgencySoon}
 	case len(f.Unknown) > 0:
 		return label{Text: "What if it fails? Not known now"}
+	case f.needsStorageFence:
+		return label{"If it fails, its VMs would restart only by the storage fence", urgencySoon}
 	}
 	covered := label{"If it fails, nothing has to restart", urgencyNone}
 	if f.LacksVMs {

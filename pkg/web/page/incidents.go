@@ -29,6 +29,7 @@ const (
 type timeline struct {
 	Entries []entry // the newest first
 	Older   int     // number of incidents that are not shown
+	Gaps    string  // sentences about those that are no longer stored
 }
 
 // entry is one incident.
@@ -40,6 +41,7 @@ type entry struct {
 	Title    string
 	Summary  string // what was down, and what is not over
 	Open     bool   // expanded initially
+	Lanes    *lanes // nil if nothing was down
 	Messages []timedText
 	Charts   []chart
 	Events   []dayEvent
@@ -67,12 +69,13 @@ var kindLabels = map[notify.IncidentKind]label{
 	notify.IncidentPlanned: {"planned", ""},
 }
 
-// Timeline returns the newest incidents. An older one is included if it is not over.
+// Timeline returns the newest incidents. An older one is included if it is not over, or an outage.
 func (v View) Timeline() timeline {
-	var t timeline
+	t := timeline{Gaps: v.Incidents.Gaps(v.Now.Location())}
 	hasOpenEntry := false
-	for _, i := range slices.Backward(v.Incidents) {
-		isShown := len(t.Entries) < maxIncidents || (i.Pending != "" && len(t.Entries) < 2*maxIncidents)
+	for _, i := range slices.Backward(v.Incidents.Incidents) {
+		isNotable := i.Pending != "" || i.Kind == notify.IncidentOutage
+		isShown := len(t.Entries) < maxIncidents || (isNotable && len(t.Entries) < 2*maxIncidents)
 		if !isShown {
 			t.Older++
 			continue
@@ -87,6 +90,7 @@ func (v View) Timeline() timeline {
 
 func (v View) entry(i notify.Incident) entry {
 	e := entry{ID: i.ID, Kind: kindLabels[i.Kind], At: terminal.WallTime(i.Began), Time: v.clock(i.Began), Title: i.Title, Summary: summaryOf(i, maxDowntimes)}
+	e.Lanes = v.lanesOf(i)
 	for _, m := range i.Messages[:min(len(i.Messages), maxMessages)] {
 		e.Messages = append(e.Messages, timedText{v.clock(m.At), m.Text})
 	}
@@ -113,6 +117,9 @@ func summaryOf(i notify.Incident, most int) string {
 	if more := len(i.Down) - most; more > 0 {
 		sentences = append(sentences, fmt.Sprintf("And %d more.", more))
 	}
+	if counts := i.CountsText(); counts != "" {
+		sentences = append(sentences, counts)
+	}
 	if i.Pending != "" && !slices.ContainsFunc(i.Down, func(d notify.Downtime) bool { return d.Open }) {
 		sentences = append(sentences, i.Pending+".")
 	}
@@ -138,7 +145,7 @@ func (v View) phasesOf(d notify.Downtime) []history.Phase {
 		}
 		phases[i].Name = cmp.Or(phaseNames[phases[i].Name], phases[i].Name)
 	}
-	before := history.Phase{Name: "Before", Took: time.Duration(d.Seconds*float64(time.Second)) - found.Stored.Phases.Total(), About: "until the last attempt began"}
+	before := history.Phase{Name: "Before", Took: d.Length() - found.Stored.Phases.Total(), About: "until the last attempt began"}
 	if d.AtMost {
 		before.Name, before.About = "Blackout", "at most, until the nodes had booted"
 	}
@@ -166,7 +173,7 @@ func bars(phases []history.Phase) []bar {
 
 // LastOutage returns a sentence about the newest outage if that was in the last day and is over for users, and otherwise "".
 func (v View) LastOutage() string {
-	for _, i := range slices.Backward(v.Incidents) {
+	for _, i := range slices.Backward(v.Incidents.Incidents) {
 		if i.Kind != notify.IncidentOutage {
 			continue
 		}

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -126,17 +127,19 @@ func (v View) tile(r row, roles []label, isUp bool) tile {
 			Text:    fmt.Sprintf("Memory: %s of %s allocated", terminal.Size(uint64(used)), terminal.Size(uint64(host.Memory))),
 		}
 	}
-	var running, down int
+	var running, unknown, down int
 	mayRun := true
 	for _, m := range index.byMachine[r.Name] {
 		name := label{Text: m.Name}
 		switch {
 		case m.isDown():
 			down++
-			mayRun = mayRun && m.condition == maybeDown
+			mayRun = mayRun && m.Condition == opennebula.VMMayBeDown
 			name.Urgency = m.stateLabel().Urgency
-		case !m.isRunning():
+		case !m.isUp():
 			continue
+		case m.Condition == opennebula.VMNotKnown:
+			unknown++
 		case m.isLacking() && index.isCurrent && m.powerLossTarget() == "":
 			name.Urgency = urgencySoon
 			running++
@@ -147,9 +150,9 @@ func (v View) tile(r row, roles []label, isUp bool) tile {
 			t.VMs = append(t.VMs, name)
 		}
 	}
-	t.MoreVMs = running + down - len(t.VMs)
+	t.MoreVMs = running + unknown + down - len(t.VMs)
 	if isKVMHost {
-		t.VMCount = vmCountText(running, down, mayRun, index.isCurrent)
+		t.VMCount = vmCountText(running, unknown, down, mayRun)
 	}
 	if isUp {
 		t.Forecast = v.forecast(r.Name).summary()
@@ -157,20 +160,18 @@ func (v View) tile(r row, roles []label, isUp bool) tile {
 	return t
 }
 
-func vmCountText(running, down int, mayRun, isCurrent bool) string {
+func vmCountText(running, unknown, down int, mayRun bool) string {
 	var parts []string
 	if down > 0 {
 		parts = append(parts, opennebula.DownText(down, nil, mayRun))
 	}
-	switch {
-	case running > 0 && !isCurrent:
-		parts = append(parts, phrase.CountWith(running, "VM", "VMs")+" at the last check")
-	case running > 0:
+	if running > 0 {
 		parts = append(parts, phrase.CountWith(running, "VM runs", "VMs run"))
-	case down == 0:
-		return "No VM"
 	}
-	return strings.Join(parts, ", ")
+	if unknown > 0 {
+		parts = append(parts, phrase.CountWith(unknown, "VM", "VMs")+" not known now")
+	}
+	return cmp.Or(strings.Join(parts, ", "), "No VM")
 }
 
 func (d CephDaemons) text() string {

@@ -3,6 +3,7 @@
 package page
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/test/sim"
 )
@@ -44,16 +46,25 @@ type moment struct {
 }
 
 // playNight returns each second of the night in which the cluster has a leader.
-func playNight(t *testing.T) []moment {
+func playNight(t *testing.T, script string) []moment {
 	t.Helper()
-	plan, err := sim.Parse(nightScript)
+	return playNightFrom(t, script, 0)
+}
+
+// playNightFrom is playNight without the moments before a time.
+func playNightFrom(t *testing.T, script string, from time.Duration) []moment {
+	t.Helper()
+	plan, err := sim.Parse(script)
 	if err != nil {
 		t.Fatal(err)
 	}
 	target := core.NotifySpec{Name: "phone", Severity: core.SeverityInfo}
 	var delivery notify.Delivery
 	var night []moment
-	sim.Watch(plan, func(s core.State, seen core.View, now core.Time) {
+	outcome := sim.Watch(plan, func(s core.State, seen core.View, now core.Time) {
+		if now.Sub(0) < from {
+			return
+		}
 		last := s.History[len(s.History)-1] // cluster time stands still without a leader
 		wall := last.Wall.Add(now.Sub(last.At)).UTC()
 		snapshot := api.Snapshot{State: s, Facts: api.Facts{Self: seen.Self, Leader: seen.Self, Quorum: true, View: seen, Now: now, At: wall}}
@@ -69,6 +80,9 @@ func playNight(t *testing.T) []moment {
 		}
 		night = append(night, m)
 	})
+	if outcome.Bad() {
+		t.Fatal(outcome.Broken, outcome.Stalled)
+	}
 	return night
 }
 
@@ -93,10 +107,10 @@ func (m moment) contradictions() []string {
 		check(!strings.HasSuffix(m.message.Title, m.statement.Text), "the message and the page have different headlines")
 	}
 
-	down, _, _ := m.view.vmsDown()
+	down := opennebula.SumOfVMs(m.view.Status).MissedText()
 	power := plan.PowerOf.Of(m.view.Status.Extra)
 	isCalm := strings.HasPrefix(m.statement.ToDo, "Nothing is")
-	check(down > 0 && isCalm, "VMs are down, and the page is calm")
+	check(down != "" && isCalm, "VMs are down, and the page is calm")
 	isAboutBattery := func(c card) bool { return strings.HasPrefix(c.Title, "On battery") }
 	check(says("On battery") && (isCalm || !slices.ContainsFunc(m.view.Cards(), isAboutBattery)), "only the message is about the battery")
 	if power.Step != "" {
@@ -114,7 +128,7 @@ func (m moment) contradictions() []string {
 func TestWholeNight(t *testing.T) {
 	var story strings.Builder
 	var before statement
-	night := playNight(t)
+	night := playNight(t, nightScript)
 	for _, m := range night {
 		clock := m.view.Now.Format(time.TimeOnly)
 		if m.statement != before {
@@ -134,6 +148,9 @@ func TestWholeNight(t *testing.T) {
 	story.WriteString("\nThe timeline in the morning:\n")
 	for _, e := range night[len(night)-1].view.Timeline().Entries {
 		fmt.Fprintln(&story, strings.TrimSpace(fmt.Sprintf("%s %s: %s. %s", e.Time, e.Kind.Text, e.Title, e.Summary)))
+		for _, lane := range cmp.Or(e.Lanes, &lanes{}).Lanes {
+			fmt.Fprintf(&story, "         %s: %s\n", lane.Name, lane.Text)
+		}
 	}
 	t.Log("\n" + story.String())
 

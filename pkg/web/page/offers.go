@@ -101,7 +101,7 @@ func (v View) ServiceOffers(s status.Service) []offer {
 
 // calm reports whether nothing is in progress and every node works. Otherwise a drill is refused.
 func (v View) calm() bool {
-	return len(v.Status.Requests) == 0 && !slices.ContainsFunc(v.Status.Services, isDown) &&
+	return len(v.Status.Requests) == 0 && !slices.ContainsFunc(v.Status.Services, status.Service.IsMissed) &&
 		!slices.ContainsFunc(v.Status.Nodes, func(n status.Node) bool { return n.State != string(core.NodeOnline) || !n.Heard || !n.Daemon })
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/plan"
 	"github.com/keepone-ha/keepone/pkg/status"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -46,7 +47,7 @@ func (v View) servicesGlance() glance {
 	g := glance{Name: "Services", Section: "services", Value: label{Urgency: urgencyNone}}
 	running := 0
 	for _, s := range services {
-		if s.State == status.StateRunning && v.certain(s) {
+		if s.Condition == status.ConditionRunning {
 			running++
 		} else {
 			g.Value.Urgency = urgencySoon
@@ -77,25 +78,38 @@ func (v View) vmsGlance() glance {
 	if !v.Cloud.IsExpected {
 		return glance{}
 	}
-	g, index := glance{Name: "VMs", Section: "vms"}, v.index()
-	running := index.counts.Wanted() + index.counts.Excluded
-	down, _, mayRun := v.vmsDown()
+	g, vms := glance{Name: "VMs", Section: "vms"}, opennebula.SumOfVMs(v.Status)
+	var parts []label
+	for _, part := range []struct {
+		count int
+		label
+	}{
+		{vms.Down, label{"down", urgencyNow}},
+		{vms.MayBeDown, label{"may be down", urgencyNow}},
+		{vms.ShutDown, label{"shut down", urgencyWait}},
+		{vms.Running, label{"running", urgencyNone}},
+		{vms.NotKnown, label{Text: "not known"}},
+	} {
+		if part.count > 0 {
+			parts = append(parts, label{fmt.Sprint(part.count, " ", part.Text), part.Urgency})
+		}
+	}
 	switch {
-	case down > 0 && mayRun:
-		g.Value = label{fmt.Sprintf("%d may be down", down), urgencyNow}
-	case down > 0:
-		g.Value = label{fmt.Sprintf("%d down", down), urgencyNow}
-	case !index.isCurrent:
-		g.Value.Text = "not known now"
+	case len(parts) > 0:
+		g.Value = parts[0]
+	case v.index().isCurrent && v.index().active == 0:
+		return glance{Name: g.Name, Section: g.Section, Value: label{"0 running", urgencyNone}}
 	default:
-		g.Value = label{fmt.Sprintf("%d running", running), urgencyNone}
+		return glance{Name: g.Name, Section: g.Section, Value: label{Text: "not known now"}}
 	}
-	if index.isCurrent {
-		g.Text = fmt.Sprintf("%d protected", index.counts.Protected)
+	var details []string
+	for _, part := range parts[1:] {
+		details = append(details, part.Text)
 	}
-	if index.isCurrent && down > 0 {
-		g.Text = fmt.Sprintf("%d running", running)
+	if protection, isKnown := opennebula.SumOfProtection(v.Status); isKnown && vms.MissedText() == "" {
+		details = append(details, fmt.Sprintf("%d protected", min(protection.Protected, vms.Running)))
 	}
+	g.Text = strings.Join(details, ", ")
 	return g
 }
 

@@ -79,7 +79,6 @@ func Live(w io.Writer, v View) error {
 func (v View) prepared() View {
 	v.Status = v.Status.Sorted()
 	v.vms = v.index()
-	v.cards = v.allCards()
 	return v
 }
 

@@ -88,13 +88,15 @@ func (v View) Services() *rows {
 
 func (v View) serviceRow(s status.Service) row {
 	r := row{
-		Key: "service " + s.Name, Urgency: serviceUrgency(s.State), State: s.State, Name: s.Name, Open: len(v.Status.Services) == 1,
+		Key: "service " + s.Name, Urgency: serviceUrgency(s.State), State: s.StateText(), Name: s.Name, Open: len(v.Status.Services) == 1,
 		Fields: v.serviceFields(s), Link: v.openNebulaLink(s),
 	}
 	r.Offers = slices.DeleteFunc(v.ServiceOffers(s), func(o offer) bool { return o.Kind == DrillRestore }) // that is with the backups
 	switch {
-	case !v.certain(s):
-		r.State, r.Urgency = s.State+"?", urgencySoon
+	case !s.Condition.IsCertain():
+		r.Urgency = urgencySoon
+	case s.Condition == status.ConditionPaused:
+		r.Urgency = urgencyWait
 	case v.isShuttingDown() && r.Urgency == urgencySoon:
 		r.Urgency = urgencyWait
 	}
@@ -125,7 +127,7 @@ func (v View) serviceFields(s status.Service) []field {
 		}
 	}
 	if s.State != status.StateFencing { // the details of its card show that
-		add("Reason", s.Reason, isDown(s))
+		add("Reason", s.Reason, s.IsMissed())
 	}
 	add("Address", strings.Join(s.Addresses, ", "), false)
 	switch {
@@ -157,10 +159,10 @@ func (v View) serviceFields(s status.Service) []field {
 // nodeRow returns the state of a node.
 func (v View) nodeRow(n status.Node) row {
 	r := row{Key: "node " + n.Name, State: n.State, Name: n.Name, Urgency: nodeUrgency(n.State), Fields: v.nodeFields(n), Offers: v.NodeOffers(n)}
-	if n.State == string(core.NodeFenced) {
-		r.State = "off"
+	if n.Condition == status.ConditionOff {
+		r.State = string(status.ConditionOff)
 	}
-	if !v.Status.Seen.FromLeader && !n.Heard {
+	if n.Condition == status.ConditionNotKnown && !n.Heard && n.State != string(core.NodeNew) {
 		r.State, r.Urgency = "no response", urgencySoon
 	}
 	if work := v.plannedWorkOn(n); work != "" {

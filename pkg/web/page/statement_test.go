@@ -33,6 +33,13 @@ func TestStatement(t *testing.T) {
 		lose(&s, "n1", 1500*time.Millisecond)
 		return s
 	}
+	aloneSinceLong := func() api.Snapshot {
+		s := alone()
+		for _, name := range []core.NodeName{"n1", "n2"} {
+			s.Facts.View.Nodes[name] = core.NodeView{Live: core.LiveDown, Silent: 6 * time.Minute}
+		}
+		return s
+	}
 	election := func() api.Snapshot {
 		s := alone()
 		s.Facts.View.Nodes["n1"] = core.NodeView{Live: core.LiveOnline, Daemon: true}
@@ -44,21 +51,23 @@ func TestStatement(t *testing.T) {
 		text   string
 		want   urgency
 	}{
-		"healthy":                  {healthy, "Front-end runs on n1", urgencyNone},
-		"fence begins":             {moving, "Front-end is down", urgencyWait},
-		"fence takes long":         {silent(2 * time.Minute), "Front-end is down", urgencyNow},
-		"after the failover":       {moved, "Front-end runs on n3", urgencySoon},
-		"fence is not possible":    {stuck, "Front-end is down", urgencyNow},
-		"it restarts":              {failing(3 * time.Second), "Front-end is down", urgencyWait},
-		"it restarts since long":   {failing(6 * time.Minute), "Front-end is down", urgencyNow},
-		"election":                 {election, "Front-end may be down", urgencyWait},
-		"no quorum since long":     {alone, "Front-end may be down", urgencyNow},
-		"the holder is silent":     {suspect, "Front-end may be down", urgencyWait},
-		"maintenance mode":         {maintenance, "Front-end runs on n1", urgencySoon},
-		"two of 32 are down":       {large, "2 of 32 services are down: zone-4 and zone-19", urgencyWait},
-		"daemon has just started":  {func() api.Snapshot { return api.Snapshot{Facts: api.Facts{Self: "n2"}} }, "n2 does not know the cluster's state yet", urgencyWait},
-		"services on all nodes":    {func() api.Snapshot { return cluster(3, 3) }, "All 3 services are running", urgencyNone},
-		"cluster without services": {func() api.Snapshot { return cluster(3, 0) }, "There is no service yet", urgencyNone},
+		"healthy":                     {healthy, "Front-end runs on n1", urgencyNone},
+		"fence begins":                {moving, "Front-end is down", urgencyWait},
+		"fence waits for the storage": {silent(2 * time.Minute), "Front-end is down", urgencyWait},
+		"fence takes long":            {silent(6 * time.Minute), "Front-end is down", urgencyNow},
+		"after the failover":          {moved, "Front-end runs on n3", urgencySoon},
+		"fence is not possible":       {stuck, "Front-end is down", urgencyNow},
+		"it restarts":                 {failing(3 * time.Second), "Front-end is down", urgencyWait},
+		"it restarts since long":      {failing(6 * time.Minute), "Front-end is down", urgencyNow},
+		"election":                    {election, "Front-end may be down", urgencyWait},
+		"no quorum":                   {alone, "Front-end may be down", urgencyWait},
+		"no quorum since long":        {aloneSinceLong, "Front-end may be down", urgencyNow},
+		"the holder is silent":        {suspect, "Front-end may be down", urgencyWait},
+		"maintenance mode":            {maintenance, "Front-end runs on n1", urgencySoon},
+		"two of 32 are down":          {large, "2 of 32 services are down: zone-4 and zone-19", urgencyWait},
+		"daemon has just started":     {func() api.Snapshot { return api.Snapshot{Facts: api.Facts{Self: "n2"}} }, "n2 does not know the cluster's state yet", urgencyWait},
+		"services on all nodes":       {func() api.Snapshot { return cluster(3, 3) }, "All 3 services are running", urgencyNone},
+		"cluster without services":    {func() api.Snapshot { return cluster(3, 0) }, "There is no service yet", urgencyNone},
 	} {
 		if got := view(t, c.sample(), web.RoleView).Statement(); got.Text != c.text || got.Urgency != c.want || got.ToDo == "" {
 			t.Errorf("%s: %+v, want %q, %s", name, got, c.text, c.want)

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/api"
@@ -29,7 +30,7 @@ type View struct {
 	Notice  string // result of the last action
 	Refused bool   // Notice is a refusal
 
-	Incidents []notify.Incident // oldest first
+	Incidents notify.IncidentList
 	Roll      *plan.RollDetails // nil unless a roll is in progress
 	PowerSpec *PowerSpec        // nil if no UPS is configured
 	FrontEnds map[string]bool   // the services that run OpenNebula
@@ -44,8 +45,7 @@ type View struct {
 
 	state *core.State // for the selected VM; may be nil
 	at    core.Time
-	vms   *vmIndex      // see index
-	cards []status.Card // see allCards
+	vms   *vmIndex // see index
 }
 
 // Cloud is what is known about the VMs of all front-ends.
@@ -55,10 +55,6 @@ type Cloud struct {
 	Problem string
 	// IsExpected is true if keepone can log in to a front-end. A snapshot has no passwords, so a setup or a reading tells that.
 	IsExpected bool
-	// ShutDown contains the IDs of the VMs that keepone has shut down because of an outage, by service.
-	ShutDown map[string][]int
-	// Crashed contains the VMs that are down after a crash, by service.
-	Crashed map[string]opennebula.Crashed
 }
 
 // Reading is the newest successful reading of one front-end.
@@ -113,7 +109,7 @@ func NewView(node core.NodeName, snapshot api.Snapshot, features []status.Featur
 		state:     state,
 		at:        snapshot.Facts.Now,
 	}
-	v.Incidents = notify.NewIncidentList(snapshot, v.Status, "", 0).Incidents
+	v.Incidents = notify.NewIncidentList(snapshot, v.Status, "", 0)
 	if roll := plan.CurrentRoll(state); roll.Active() {
 		v.Roll = plan.NewRollReport(roll).Roll
 	}
@@ -143,18 +139,14 @@ func (v *View) SetCephLayout(layout ceph.Layout, spec core.Spec) {
 	}
 }
 
-// maxReadingAge allows for a slow reading at the end of the longest interval.
-const maxReadingAge = opennebula.ProtectionInterval + opennebula.ProtectionTimeout
-
-// SetCloud records the readings of the front-ends, and marks those that the snapshot has made obsolete.
+// SetCloud records the readings of the front-ends, each VM with its present state. It marks the readings that the snapshot has
+// made obsolete.
 func (v *View) SetCloud(cloud Cloud, snapshot api.Snapshot) {
 	state := &snapshot.State
-	v.Cloud = Cloud{Problem: cloud.Problem, ShutDown: map[string][]int{}, Crashed: map[string]opennebula.Crashed{}}
+	v.Cloud = Cloud{Problem: cloud.Problem}
 	for _, name := range state.ServiceNames() {
 		_, isSetUp := opennebula.Setups.Get(state, string(name))
 		v.Cloud.IsExpected = v.Cloud.IsExpected || isSetUp
-		v.Cloud.ShutDown[string(name)] = opennebula.StoppedOf(state, name).All()
-		v.Cloud.Crashed[string(name)] = opennebula.CrashedOf(state, name)
 	}
 	for _, reading := range cloud.Readings {
 		name := core.ServiceName(reading.Service)
@@ -162,20 +154,12 @@ func (v *View) SetCloud(cloud Cloud, snapshot api.Snapshot) {
 			continue
 		}
 		v.Cloud.IsExpected = true
-		grant := state.Services[name].Grant
-		switch {
-		case !snapshot.Facts.Quorum:
-			reading.Problem = "the cluster has no quorum"
-		case grant == nil || grant.Phase != core.PhaseRunning:
-			reading.Problem = "the front-end is not running"
-		case reading.Problem != "":
-		case cloud.Problem != "":
-			reading.Problem = cloud.Problem
-		case reading.Report.Basis != opennebula.ProtectionBasis(state, name):
-			reading.Problem = "the cluster has changed since then"
-		case snapshot.Facts.At.Sub(reading.At) > maxReadingAge:
-			reading.Problem = "OpenNebula is being read"
+		reading.Report.Summary.Service = reading.Service
+		reading.Problem = cmp.Or(reading.Problem, cloud.Problem)
+		if why := reading.Report.Reading().WhyOutdated(snapshot); why != "" && !reading.At.IsZero() {
+			reading.Problem = why
 		}
+		reading.Report = opennebula.UpdateVMs([]opennebula.ProtectionReport{reading.Report}, snapshot, &v.Status)[0]
 		v.Cloud.Readings = append(v.Cloud.Readings, reading)
 	}
 }

@@ -42,7 +42,7 @@ func (v View) SelectedVM() *vmDetails {
 	if !v.mayAct() {
 		return details
 	}
-	isOffOnDeadHost := !m.isRunning() && m.machine != "" && v.isOff(m.machine)
+	isOffOnDeadHost := !m.isUp() && m.machine != "" && v.isOff(m.machine)
 	if report.NeedsRequest || report.Suspicion != "" || isOffOnDeadHost {
 		details.Offers = append(details.Offers, offer{StartVM, m.Service, "", "Start it", strconv.Itoa(m.ID)})
 	}

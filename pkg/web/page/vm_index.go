@@ -8,52 +8,37 @@ import (
 
 	"golang.org/x/text/cases"
 
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// vmIndex combines the readings of OpenNebula with the status, which is newer and knows which VMs are down.
+// vmIndex arranges the VMs of all readings for the sections of the page.
 type vmIndex struct {
 	all       []*vm            // those that need attention first, then by ID
 	byMachine map[string][]*vm // in the same order
+	byService map[string][]vm  // by ID
 	hosts     map[string]opennebula.HostProtection
 	// isCurrent is true if each front-end has a reading, and none of them is out of date.
 	isCurrent bool
-	counts    opennebula.ProtectionCounts
-	atRisk    int
+	active    int // number of VMs that are meant to run
 }
 
 // vm is one VM as the page shows it.
 type vm struct {
 	*opennebula.VMProtection
 	machine    string // the name of its host in the cluster document, or else in OpenNebula
-	condition  condition
-	isOutdated bool   // its reading is
-	waitsFor   string // why it is still down, or empty
+	isOutdated bool   // its verdict is
 }
 
-// condition is what keepone knows about a VM beyond OpenNebula's reading.
-type condition int
+func (m *vm) isDown() bool { return m.Condition.IsMissed() }
 
-const (
-	asRead condition = iota
-	restarted
-	shutDown    // by keepone, because of an outage
-	offWithHost // and excluded from restarts
-	restarting
-	maybeDown
-	down
-)
-
-func (m *vm) isDown() bool { return m.condition >= restarting }
-
-func (m *vm) isRunning() bool {
-	return m.condition == restarted || (m.condition == asRead && m.Protection != opennebula.ProtectionNotRunning)
+// isUp reports whether the VM runs, or nothing says that it has stopped.
+func (m *vm) isUp() bool {
+	return m.Condition == opennebula.VMRunning || m.Condition == opennebula.VMNotKnown
 }
 
-// isLacking reports whether the VM runs, and would not restart after every kind of failure.
-func (m *vm) isLacking() bool { return m.isRunning() && m.Protection.IsLacking() }
+// isLacking reports whether the VM would not restart after every kind of failure.
+func (m *vm) isLacking() bool { return m.isUp() && m.Protection.IsLacking() }
 
 // rank returns a sort key that is lower for a VM that needs more attention.
 func (m *vm) rank() int {
@@ -64,7 +49,7 @@ func (m *vm) rank() int {
 		return 1
 	case m.isLacking():
 		return 2
-	case m.isRunning():
+	case m.isUp():
 		return 3
 	}
 	return 4
@@ -78,105 +63,42 @@ func (v View) index() *vmIndex {
 	if v.vms != nil {
 		return v.vms
 	}
-	index := &vmIndex{byMachine: map[string][]*vm{}, hosts: map[string]opennebula.HostProtection{}, isCurrent: len(v.Cloud.Readings) > 0}
+	index := &vmIndex{byMachine: map[string][]*vm{}, byService: map[string][]vm{}, hosts: map[string]opennebula.HostProtection{}, isCurrent: len(v.Cloud.Readings) > 0}
 	for _, reading := range v.Cloud.Readings {
-		index.add(reading, v)
+		index.add(reading)
 	}
 	slices.SortStableFunc(index.all, func(a, b *vm) int { return a.rank() - b.rank() })
 	for _, m := range index.all {
 		index.byMachine[m.machine] = append(index.byMachine[m.machine], m)
-		if m.isRunning() {
-			index.counts.Add(m.Protection)
+		if m.Condition != opennebula.VMOff {
+			index.active++
 		}
 	}
 	return index
 }
 
-func (index *vmIndex) add(reading Reading, v View) {
+func (index *vmIndex) add(reading Reading) {
 	isOutdated := reading.Problem != "" || reading.At.IsZero()
 	index.isCurrent = index.isCurrent && !isOutdated
-	index.atRisk += reading.Report.Summary.AtRisk
 	machines := map[string]string{}
 	for _, h := range reading.Report.Hosts {
 		machines[h.Name] = cmp.Or(h.Machine, h.Name)
 		index.hosts[machines[h.Name]] = h
 	}
 	vms := make([]vm, len(reading.Report.VMs))
+	index.byService[reading.Service] = vms
 	for i := range vms {
 		found := &reading.Report.VMs[i]
 		vms[i] = vm{VMProtection: found, machine: cmp.Or(machines[found.Host], found.Host), isOutdated: isOutdated}
-		if found.Protection == opennebula.ProtectionExcluded && v.isOff(vms[i].machine) { // OpenNebula may not know that yet
-			vms[i].condition = offWithHost
-		}
 		index.all = append(index.all, &vms[i])
 	}
-	each := func(ids []int, change func(*vm)) {
-		for _, id := range ids {
-			if at, exists := slices.BinarySearchFunc(vms, id, func(m vm, id int) int { return m.ID - id }); exists {
-				change(&vms[at])
-			}
-		}
-	}
-	each(v.Cloud.ShutDown[reading.Service], func(m *vm) { m.condition = shutDown })
-	crashed := v.Cloud.Crashed[reading.Service]
-	each(crashed.DownVMs(), func(m *vm) { m.condition = restarting })
-	for _, wait := range crashed.Waits {
-		each(wait.VMs, func(m *vm) { m.condition, m.waitsFor = conditionOfWait(wait), wait.Reason })
-	}
-	for _, lost := range opennebula.LostHosts.Of(v.Status.Extra) {
-		if lost.Service != reading.Service || !lost.IsUnfinished() {
-			continue
-		}
-		for host, ids := range lost.RestartedVMs() {
-			each(ids, func(m *vm) {
-				if m.isOutdated && m.machine == lost.Name { // the reading is from before the loss
-					m.machine = cmp.Or(machines[host], host)
-				}
-				if m.isRunning() {
-					m.condition = restarted
-				}
-			})
-		}
-		each(lost.DownVMs(), func(m *vm) { m.condition, m.waitsFor = conditionOfLoss(lost), shortObstacle(lost) })
-		for _, wait := range lost.Waits {
-			each(wait.VMs, func(m *vm) { m.condition, m.waitsFor = max(conditionOfLoss(lost), conditionOfWait(wait)), wait.Reason })
-		}
-	}
 }
 
-// isOff reports whether a machine is proven off.
+// isOff reports whether a machine is off.
 func (v View) isOff(machine string) bool {
-	isFencedNode := func(n status.Node) bool { return n.Name == machine && n.State == string(core.NodeFenced) }
-	isFencedHost := func(h status.Host) bool { return h.Name == machine && h.Fenced }
-	return slices.ContainsFunc(v.Status.Nodes, isFencedNode) || slices.ContainsFunc(v.Status.Hosts, isFencedHost)
-}
-
-// shortObstacle returns why no VM of a host can start, or "". The host's card has the whole reason.
-func shortObstacle(lost opennebula.LostHost) string {
-	switch {
-	case lost.Obstacle == "":
-		return ""
-	case lost.MayRun():
-		return "keepone can't prove that " + lost.Name + " is off"
-	}
-	return "the recovery of " + lost.Name + " is blocked"
-}
-
-func conditionOfLoss(lost opennebula.LostHost) condition {
-	switch {
-	case lost.MayRun():
-		return maybeDown
-	case lost.Obstacle != "":
-		return down
-	}
-	return restarting
-}
-
-func conditionOfWait(wait opennebula.Wait) condition {
-	if wait.For == opennebula.ForProof {
-		return maybeDown
-	}
-	return down
+	isNode := func(n status.Node) bool { return n.Name == machine && n.Condition == status.ConditionOff }
+	isHost := func(h status.Host) bool { return h.Name == machine && h.Condition == status.ConditionOff }
+	return slices.ContainsFunc(v.Status.Nodes, isNode) || slices.ContainsFunc(v.Status.Hosts, isHost)
 }
 
 // selection returns the VMs that match a query.
@@ -205,9 +127,9 @@ func (m *vm) passes(filter string) bool {
 	case showUnprotected:
 		return m.isLacking()
 	case showRunning:
-		return m.isRunning()
+		return m.Condition == opennebula.VMRunning
 	case showStopped:
-		return !m.isRunning()
+		return !m.isUp()
 	}
 	return true
 }

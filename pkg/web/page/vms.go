@@ -12,8 +12,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/plan"
-	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // vmsPerPage keeps the sections below the table within reach, and the updates small.
@@ -148,10 +146,10 @@ func (v View) vmRow(m *vm) vmRow {
 	if m.machine != "" {
 		row.HostLink = Query{Host: m.machine}.Link()
 	}
-	if m.waitsFor != "" {
-		row.Reasons = []string{m.waitsFor}
+	if m.Now.Reason != "" {
+		row.Reasons = []string{m.Now.Reason}
 	}
-	if !m.isRunning() || m.isOutdated { // an old prediction is worthless
+	if !m.isUp() || m.isOutdated { // an old prediction is worthless
 		return row
 	}
 	row.Protection = protectionLabels[m.Protection]
@@ -166,30 +164,16 @@ func (v View) vmRow(m *vm) vmRow {
 	return row
 }
 
+var conditionUrgencies = map[opennebula.VMCondition]urgency{
+	opennebula.VMRunning: urgencyNone, opennebula.VMDown: urgencyNow, opennebula.VMMayBeDown: urgencyNow,
+	opennebula.VMRestarting: urgencyWait, opennebula.VMShutDown: urgencyWait,
+}
+
 func (m *vm) stateLabel() label {
-	switch m.condition {
-	case down:
-		return label{"down", urgencyNow}
-	case maybeDown:
-		return label{"may be down", urgencyNow}
-	case restarting:
-		return label{"restarting", urgencyWait}
-	case offWithHost:
-		return label{Text: "off with its host"}
-	case shutDown:
-		return label{"shut down by keepone", urgencyWait}
-	case restarted:
+	if m.Now.IsRestarted {
 		return label{"restarted", urgencyNone}
-	case asRead:
 	}
-	state := label{Text: strings.ReplaceAll(strings.ToLower(m.State), "_", " ")}
-	switch {
-	case m.isOutdated:
-		state.Text += "?"
-	case state.Text == "running":
-		state.Urgency = urgencyNone
-	}
-	return state
+	return label{strings.ReplaceAll(strings.ToLower(m.StateText()), "_", " "), conditionUrgencies[m.Condition]}
 }
 
 // targetLabel returns what would become of a running VM in one kind of failure.
@@ -203,70 +187,6 @@ func (m *vm) targetLabel(target string) label {
 		return label{Text: "stays off"}
 	}
 	return label{"stays down", urgencySoon}
-}
-
-// protectionCard returns a card about the VMs that lack protection. The status only counts them. It returns false if
-// there are none, or if another card explains them.
-func (v View) protectionCard() (status.Card, bool) {
-	const maxGroups = 3
-	index := v.index()
-	lacking := make([]opennebula.VMProtection, 0, index.counts.Unprotected)
-	names := make([]string, 0, index.counts.Unprotected)
-	for _, m := range index.all {
-		if m.isLacking() && m.Protection != opennebula.ProtectionUnknown {
-			lacking = append(lacking, *m.VMProtection)
-			names = append(names, m.Name)
-		}
-	}
-	isExplained := v.Status.Maintenance != nil || slices.ContainsFunc(v.Status.Cards, explainsProtection)
-	if !index.isCurrent || len(lacking) == 0 || isExplained {
-		return status.Card{}, false
-	}
-	c := status.Card{ID: opennebula.KindUnprotected.ID, Severity: core.SeverityInfo, Title: phrase.CountWith(len(lacking), "VM is", "VMs are") + " not fully protected"}
-	if index.counts.Unprotected == len(lacking) {
-		c.Title = phrase.CountWith(len(lacking), "VM is", "VMs are") + " not protected"
-	}
-	c.Title += ": " + plainText(firstNames(names))
-	if index.atRisk > 0 { // as in notifications
-		c.Severity = core.SeverityWarning
-	}
-	groups := opennebula.GroupByReason(lacking)
-	var reasons []string
-	for _, group := range groups[:min(len(groups), maxGroups)] {
-		reasons = append(reasons, terminal.WithFullStop(namesOrCount(group)+": "+group.Reason.Text))
-	}
-	c.Steps = adviceFor(groups, maxGroups)
-	if len(groups) > maxGroups {
-		reasons = append(reasons, "The list of VMs shows further reasons.")
-	}
-	c.Text = strings.Join(reasons, " ")
-	return c, true
-}
-
-// adviceFor returns a sentence for each of the first groups whose reason has an advice.
-func adviceFor(groups []opennebula.ReasonGroup, most int) []string {
-	var advice []string
-	for _, group := range groups[:min(len(groups), most)] {
-		if group.Reason.Advice != "" {
-			advice = append(advice, terminal.WithFullStop("For "+namesOrCount(group)+": "+group.Reason.Advice))
-		}
-	}
-	return advice
-}
-
-// namesOrCount names the VMs of a small group, and counts those of a large one.
-func namesOrCount(group opennebula.ReasonGroup) string {
-	const most = 3
-	if group.Count > most {
-		return phrase.CountWith(group.Count, "VM", "VMs")
-	}
-	return group.VMs()
-}
-
-// explainsProtection reports whether a card is about something that reduces the protection of VMs while it lasts.
-func explainsProtection(c status.Card) bool {
-	kinds := []*status.Kind{status.KindLost, status.KindVMs, status.KindDrained, status.KindPower, status.KindQuorum, plan.KindRoll}
-	return slices.Contains(kinds, status.KindOf(c.ID))
 }
 
 // firstNames returns a list such as "db, mail, web and 4 more".

@@ -31,6 +31,9 @@ func Cases() []lab.Case {
 		harness.Setup{}.Case("web/no-quorum", atNight(lostQuorum)),
 		harness.Setup{}.Case("web/isolated-holder", atNight(isolatedHolder)),
 		harness.Setup{}.Case("web/lost-connection", atNight(lostConnection)),
+		harness.Setup{}.Case("web/without-ca", atNight(withoutCA, browser.WithoutCA)),
+		harness.Setup{}.Case("web/double-click", atNight(doubleClick)),
+		harness.Setup{Takes: 2 * time.Minute}.Case("web/switch-reboot", withCloud(switchRebootOnThePage)),
 		harness.Setup{Bare: true}.Case("web/fifteen-nodes", fifteenNodes),
 		pcmk.WithAgents(harness.Setup{Form: pcmk.FormRecommended, Takes: 2 * time.Minute}.Case("pcmk/page", atNight(underPacemaker))),
 	}

@@ -126,6 +126,8 @@ func lostHostOnThePage(ctx context.Context, n cloudNight) error {
 		n.hasSaid("VMs are down", "Nothing is wrong"), n.Awaits(cloud.RestartLimit, browser.ListIsCurrent), n.IsAccessible, pictures(n.night.Visit, "lost-host"), manualPicture(n.night.Visit, "web-lost-host", 1000),
 		func() error { return n.estate.AwaitBack(ctx, n.victim) },
 		n.Awaits(cloud.RestartLimit, browser.Has("h1", "8 VMs run")), n.Sees(`document.querySelectorAll("#timeline > li.now").length == 1 && `+browser.Lacks("so far")),
+		n.Orders(browser.Order{Do: "click", In: "#timeline > li.now summary"}),
+		n.Sees(browser.Has("#timeline > li.now .lanes", "db1")+" && "+browser.Has("#timeline > li.now .lanes", n.victim.Name)),
 		pictures(n.night.Visit, "host-is-back"),
 		func() error { _, err := n.Ceph(ctx, "osd", "set", "noscrub"); return err },
 		n.Awaits(cloud.RestartLimit, browser.Has("#overview [data-key=Ceph]", "noscrub")),
@@ -170,11 +172,33 @@ func pulledPlugOnThePage(ctx context.Context, n cloudNight) error {
 		func() error { return n.matchesVMList(ctx) },
 		n.Awaits(cloud.RestartLimit, browser.Has(tileOf(n.victim)+" .forecast.soon", "If its plug is pulled, 1 VM would stay down")),
 		func() error { return harness.CutWithBMC(ctx, n.victim) },
+		n.Awaits(cloud.RestartLimit, browser.Has("h1", "3 VMs may be down")), n.Sees(browser.Lacks("7 VMs run")+" && "+browser.Lacks("3 VMs run")),
 		n.Awaits(cloud.RestartLimit, browser.Has(".steps", "To skip the wait")),
 		n.Awaits(cloud.DefaultGuestsAfter+cloud.RestartLimit, browser.Has("h1", "1 VM may be down: <b>files")+" && "+browser.Has(".steps", confirm)), n.Sees(cardsAre(1)),
 		n.Sees(browser.Has("#timeline > li.now", "so far")), n.Awaits(cloud.RestartLimit, browser.ListIsCurrent), n.IsAccessible, pictures(n.night.Visit, "pulled-plug"),
 		n.runs(ctx, n.holder, "fence", "confirm", n.victim.Name, "--yes"),
 		n.Awaits(cloud.RestartLimit, browser.Has("h1", "7 VMs run")),
+	)
+}
+
+// switchRebootOnThePage parts all nodes from each other for half a minute. The holder's page must not call for action, neither
+// then nor afterwards, and its forecast must be right again.
+func switchRebootOnThePage(ctx context.Context, n cloudNight) error {
+	const reboot = 30 * time.Second
+	others := n.Others(n.holder)
+	return harness.InTurn(
+		n.Awaits(cloud.RestartLimit, browser.Has("h1", "6 VMs run")), n.recordStatements,
+		func() error {
+			return errors.Join(n.holder.Partition(ctx, others[0]), n.holder.Partition(ctx, others[1]), others[0].Partition(ctx, others[1]))
+		},
+		n.Awaits(reboot, browser.Has("h1", "Front-end is paused")+" && "+browser.Has(".cards .word", "May pass")),
+		n.IsAccessible, pictures(n.night.Visit, "paused"),
+		func() error { return harness.Pass(ctx, reboot/2) },
+		func() error { return harness.Each(n.Nodes(), func(node *lab.Node) error { return node.Heal(ctx) }) },
+		n.Awaits(cloud.RestartLimit, browser.Has("h1", "6 VMs run")+" && "+browser.ListIsCurrent),
+		n.Sees(browser.Lacks("would stay down")+" && "+browser.Lacks("would be down")),
+		func() error { return n.matchesVMList(ctx) },
+		n.hasSaid("Front-end is paused", "You have to act"), n.hasSaid("may pass by itself", "Front-end is down"),
 	)
 }
 

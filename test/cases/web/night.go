@@ -28,7 +28,7 @@ type night struct {
 	token         string
 }
 
-func atNight(play func(context.Context, night) error) func(context.Context, *harness.Cluster) error {
+func atNight(play func(context.Context, night) error, options ...string) func(context.Context, *harness.Cluster) error {
 	return func(ctx context.Context, c *harness.Cluster) (err error) {
 		n := night{pages: map[*lab.Node]string{}}
 		for _, node := range c.Nodes() {
@@ -45,7 +45,7 @@ func atNight(play func(context.Context, night) error) func(context.Context, *har
 		if n.holder, _, err = c.Holder(ctx, c.AnyUp()); err != nil {
 			return err
 		}
-		b, err := browser.Open(ctx, c)
+		b, err := browser.Open(ctx, c, options...)
 		if err != nil {
 			return err
 		}
@@ -82,6 +82,9 @@ func (n night) recordStatements() error {
 
 // frontEndRuns is true when the overview says that the service runs on any node.
 var frontEndRuns = browser.Has(`#overview [data-key="Front-end"]`, "running on ")
+
+// offersLogin is true on a page that may only view, because the reader has logged in on another node.
+var offersLogin = browser.Has(`#view-only a[href="/login"]`, "log in with your token")
 
 // hasSaid checks the statements since the visit: one has the first words, and none the second ones.
 func (n night) hasSaid(words, never string) func() error {
@@ -207,8 +210,8 @@ func lostQuorum(ctx context.Context, n night) error {
 	last := n.AnyUp(n.holder, n.other)
 	return harness.InTurn(
 		n.visit(n.holder), func() error { return errors.Join(n.other.PowerCut(ctx), last.PowerCut(ctx)) },
-		n.Sees(browser.Has("#live", "No leader responds. This is only what "+n.holder.Name+" knows.")), n.Sees(browser.Has("h1", "Front-end is down")),
-		n.Sees(browser.Has(".steps li", "Power on "+n.other.Name+" or "+last.Name)),
+		n.Sees(browser.Has("#live", "No leader responds. This is only what "+n.holder.Name+" knows.")), n.Sees(browser.Has("h1", "Front-end is paused")),
+		n.Sees(browser.Has(".steps li", "If they are off, power on "+n.other.Name+" or "+last.Name)),
 		n.Sees(`!document.body.innerText.includes("keepone recover") && !document.querySelector('a[href^="/do/"]') && `+browser.Has(".manual a", "Quorum lost permanently")),
 		n.IsAccessible, pictures(n.Visit, "no-quorum"), func() error { return logOut(n.Visit) }, func() error { return n.of(n.holder).LogIn(n.token) },
 	)
@@ -224,6 +227,7 @@ func isolatedHolder(ctx context.Context, n night) error {
 		},
 		n.Sees(browser.Has(".cards h2", "No quorum: "+n.holder.Name+" can't reach")), n.hasSaid("Wait", "Nothing is urgent"), pictures(n.Visit, "isolated-holder"),
 		n.clicks("#peers a"), n.Sees(`document.body.dataset.node && document.body.dataset.node != "`+n.holder.Name+`" && `+frontEndRuns),
+		n.Sees(offersLogin),
 	)
 }
 
@@ -237,7 +241,7 @@ func lostConnection(ctx context.Context, n night) error {
 		func() error {
 			return n.Await(3*browser.PageLimit, browser.Has("#moved:not([hidden])", "The page of "+n.holder.Name+" did not respond"))
 		},
-		n.Sees(frontEndRuns+` && !location.hash && !document.querySelector('a[href^="/do/"]')`), pictures(n.Visit, "moved-on"),
+		n.Sees(frontEndRuns+` && !location.hash && !document.querySelector('a[href^="/do/"]')`), n.Sees(offersLogin), pictures(n.Visit, "moved-on"),
 	)
 }
 

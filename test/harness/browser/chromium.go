@@ -39,12 +39,15 @@ type Order struct {
 	Limit time.Duration `json:",omitempty"`
 }
 
+// WithoutCA is an option of Open, for a browser that warns of each node's certificate.
+const WithoutCA = "-check-certificates"
+
 // Open starts Chromium. It ends with ctx.
-func Open(ctx context.Context, c *harness.Cluster) (*Browser, error) {
+func Open(ctx context.Context, c *harness.Cluster, options ...string) (*Browser, error) {
 	if err := os.MkdirAll(filepath.Join(c.Work, lab.ResultFolder), 0o755); err != nil {
 		return nil, fmt.Errorf("make a folder for pictures: %w", err)
 	}
-	b := &Browser{log: c.Logf, cmd: exec.CommandContext(ctx, filepath.Join(c.BinDir, browserProgram))}
+	b := &Browser{log: c.Logf, cmd: exec.CommandContext(ctx, filepath.Join(c.BinDir, browserProgram), options...)}
 	b.cmd.Cancel = func() error { return b.cmd.Process.Signal(os.Interrupt) } // it then ends Chromium
 	b.cmd.WaitDelay = 5 * time.Second
 	b.cmd.Stderr = os.Stderr
