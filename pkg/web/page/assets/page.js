@@ -140,7 +140,7 @@ async function arrive() {
   if (!pass && !from) return;
   if (pass && !note) { // the login page
     const answer = await logIn(pass);
-    history.replaceState(null, "", `/#${new URLSearchParams({ from })}`);
+    history.replaceState(null, "", from ? `/#${new URLSearchParams({ from })}` : "/");
     if (answer.type === "opaqueredirect") location.reload();
     return;
   }
