@@ -18,7 +18,7 @@ const (
 // The row whose cursor is after the events that the stored incidents cover. Those are counted there.
 const (
 	TableIncidents     TableName = "incidents"
-	KeyIncidentsCursor           = "cursor"
+	KeyIncidentsCursor string    = "cursor"
 )
 
 // Repeats counts the earlier disturbances of a series whose events have left the history.
