@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 )
 
 func write(t *testing.T, path, text string) {
@@ -148,7 +150,7 @@ func TestGeneratorOfMariaDB(t *testing.T) {
 		older = "ExecStartPre=/usr/bin/install -m 755 -o mysql -g root -d /var/run/mysqld\n" +
 			"ExecStartPre=/bin/sh -c \"systemctl unset-environment _WSREP_START_POSITION\"\nExecStartPost=/etc/mysql/debian-start\n"
 	)
-	generator := Boot()[slices.IndexFunc(Boot(), func(f File) bool { return f.Mode() == 0o755 })]
+	generator := Boot()[slices.IndexFunc(Boot(), func(f debian.BootFile) bool { return f.Mode() == 0o755 })]
 	for name, c := range map[string]struct {
 		files     map[string]string
 		isChanged bool

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
+	"github.com/keepone-ha/keepone/pkg/driver/debian"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
@@ -22,8 +23,8 @@ const mariaDBDir = "/etc/mysql/"
 // startFiles is what the container has of the files for a fast start.
 type startFiles struct {
 	systemd   bool
-	present   []faststart.File
-	different []faststart.File // or missing
+	present   []debian.BootFile
+	different []debian.BootFile // or missing
 }
 
 func (f *FrontEnd) readStartFiles(ctx context.Context) (startFiles, error) {
@@ -47,7 +48,7 @@ func (f *FrontEnd) readStartFiles(ctx context.Context) (startFiles, error) {
 	return have, nil
 }
 
-func modeOf(file faststart.File) string { return fmt.Sprintf("%o", file.Mode()) }
+func modeOf(file debian.BootFile) string { return fmt.Sprintf("%o", file.Mode()) }
 
 // putStart installs the files for a fast start. The program must be there already.
 func (f *FrontEnd) putStart(ctx context.Context) (string, error) {
