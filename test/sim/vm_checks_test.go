@@ -77,9 +77,17 @@ func TestNoticesTwoWritersOfADisk(t *testing.T) {
 
 func TestNoticesAVMThatIsNotRestarted(t *testing.T) {
 	w := vmWorld(t, "", 10*time.Second)
+	w.checks.picture.looked = forever // that check would end the run first
 	w.cloud.endCopy(w.cloud.vms[4], w.names["n3"])
 	w.Run(w.now + restartBound + 5*time.Second)
 	wantStalled(t, w, "although it could run")
+}
+
+func TestNoticesADeadVMThatIsCountedAsRunning(t *testing.T) {
+	w := vmWorld(t, "", 10*time.Second)
+	w.cloud.endCopy(w.cloud.vms[4], w.names["n3"])
+	w.Run(w.now + noticeBound + 5*time.Second)
+	wantBroken(t, w, "the status has counted it as running")
 }
 
 func TestDeadlineOfAVMOnAHangingHost(t *testing.T) {
@@ -131,6 +139,7 @@ func TestNoticesAForgottenVM(t *testing.T) {
 	g := w.cloud.vms[4]
 	w.cloud.endCopy(g, w.names["n3"])
 	g.byHand = afterFailedStart
+	w.checks.picture.looked = forever // that check would end the run first
 	w.Run(w.now + noticeBound + 5*time.Second)
 	wantStalled(t, w, "the status has not named it")
 }

@@ -195,8 +195,10 @@ func (l *loss) withhold(state *core.State, verdict core.Verdict) {
 	}
 }
 
-// signsOfDisturbance are the objections of the gate that a failed network causes.
-var signsOfDisturbance = []core.GateRule{core.RuleAlive, core.RuleVMsWork, core.RuleMostHosts, core.RuleNoResponse, core.RuleQuorum, core.RuleCephNeedsIt}
+// signsOfDisturbance are the objections of the gate that can apply to a machine that has only lost its network.
+var signsOfDisturbance = []core.GateRule{
+	core.RuleAlive, core.RuleVMsWork, core.RuleMostHosts, core.RuleNoResponse, core.RuleQuorum, core.RuleCephNeedsIt, core.RuleNoGain,
+}
 
 // isBrief reports whether the machine has been silent for less time than a switch needs to reboot.
 func (l *loss) isBrief() bool { return l.machine.Silent < core.NetworkEventWait }
