@@ -6,6 +6,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/vmstate"
 )
 
 // This file keeps a VM that harms its host from being carried from host to host (I11). keepone can't tell which of several VMs
@@ -15,7 +16,8 @@ import (
 // wasStarting means that the VM was still wanted then, so that no restart of it is recorded yet.
 func (s *Inventory) SuspectAfterLoss(vm int, lost *Host, heard core.Time, wasStarting bool) {
 	var sinceStart time.Duration
-	last, restart := s.Details[vm].Last(), s.NewestRestarts[vm]
+	details, restart := s.Details[vm], s.NewestRestarts[vm]
+	last := vmstate.WithRealStart(details, details.Last())
 	switch {
 	case wasStarting && last.HostID == lost.ID && !last.Run.IsZero():
 		sinceStart = s.Wall(heard).Sub(last.Run)

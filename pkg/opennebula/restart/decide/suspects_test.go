@@ -42,3 +42,17 @@ func TestTimeThatClusterTimeSkipsCountsForProbation(t *testing.T) {
 		}
 	}
 }
+
+// The VM is wanted because the target of its migration was lost, and OpenNebula has then recorded it on its source again.
+func TestEndOfAFailedMigrationIsNoStart(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	s := &Inventory{At: core.Time(time.Hour), Now: now, Suspects: opennebula.Suspects{}, Details: map[int]oned.Details{7: {Placements: []oned.Placement{
+		{HostID: 1, Prolog: now.Add(-time.Hour), Run: now.Add(-time.Hour)},
+		{HostID: 2, Start: now.Add(-time.Minute)},
+		{HostID: 1, Run: now.Add(-time.Minute)},
+	}}}}
+	s.SuspectAfterLoss(7, &Host{Offer: oned.Offer{Host: oned.Host{ID: 1, Name: "h1"}}}, s.At, true)
+	if suspicion, is := s.Suspects[7]; is {
+		t.Errorf("the VM has run for an hour, and is held back: %s", suspicion.Text())
+	}
+}
