@@ -96,19 +96,45 @@ func (s *Server) workingDisk(ctx context.Context, state *core.State, machine cor
 	if err != nil {
 		return "", err
 	}
+	return firstWorkingDisk(state, machine, clients), nil
+}
+
+// firstWorkingDisk returns the first of the images that has a responding client on the machine, or "".
+func firstWorkingDisk(state *core.State, machine core.NodeName, clients map[string]ceph.ImageClients) string {
+	bystanders := bystandersOf(clients)
 	for _, image := range slices.Sorted(maps.Keys(clients)) {
 		found := clients[image]
-		isOfMachine := func(client string) bool { return mayBeClientOf(state, machine, client, found.Owners) }
+		isOfMachine := func(client string) bool { return mayBeClientOf(state, machine, client, found.Owners, bystanders) }
 		if !found.Missing && slices.ContainsFunc(found.Responding, isOfMachine) {
-			return image, nil
+			return image
 		}
 	}
-	return "", nil
+	return ""
+}
+
+// bystandersOf returns the addresses that watch a disk whose lock belongs to another address, and own no lock themselves. A
+// mirror does that.
+func bystandersOf(clients map[string]ceph.ImageClients) map[netip.Addr]bool {
+	bystanders := map[netip.Addr]bool{}
+	var owners []string
+	for _, found := range clients {
+		if len(found.Owners) == 0 {
+			continue
+		}
+		owners = append(owners, found.Owners...)
+		for _, client := range found.Responding {
+			bystanders[ceph.ClientIP(client)] = true
+		}
+	}
+	for _, owner := range owners {
+		delete(bystanders, ceph.ClientIP(owner))
+	}
+	return bystanders
 }
 
 // mayBeClientOf reports whether a client of a disk may be the VM on the machine. Other clients are the target of a migration,
 // a backup or a mirror.
-func mayBeClientOf(state *core.State, machine core.NodeName, client string, lockOwners []string) bool {
+func mayBeClientOf(state *core.State, machine core.NodeName, client string, lockOwners []string, bystanders map[netip.Addr]bool) bool {
 	users := opennebula.AddressOwners(state)[ceph.ClientIP(client)]
 	switch {
 	case slices.Contains(users, machine):
@@ -117,6 +143,8 @@ func mayBeClientOf(state *core.State, machine core.NodeName, client string, lock
 		return false
 	case len(lockOwners) > 0: // the address may belong to a router
 		return slices.Contains(lockOwners, client)
+	case bystanders[ceph.ClientIP(client)]:
+		return false
 	}
 	return len(users) == 0 && len(opennebula.CephAddressesOf(state, machine)) == 0
 }

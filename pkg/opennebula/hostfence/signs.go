@@ -60,17 +60,17 @@ type vmSign struct {
 // withSigns returns the impact that query finds in Ceph, together with the signs of the VMs outside of Ceph. The two have separate
 // records of recent work, because a storage fence does not affect the latter.
 func (s *Server) withSigns(ctx context.Context, state *core.State, i core.Intervention, vms []tracedVM, query func() core.Impact) core.Impact {
-	patience := state.GuestsAfter(i.Service)
 	var outside core.Impact
 	join := func() {}
 	if len(vms) > 0 {
 		join = clock.Go(ctx, func(ctx context.Context) {
 			found := s.findSigns(ctx, state, signsRequest{Machine: i.Machine, VMs: vms})
-			found = s.failedProbes.limit(i.Machine, found, patience, clock.Now(ctx))
-			outside = s.workingOutside.note(i.Machine, found, patience, clock.Now(ctx))
+			check := s.checkOf(ctx, state, i.Service, i.Machine)
+			outside = s.workingOutside.note(check, s.failedProbes.limit(check, found))
 		})
 	}
-	impact := s.workingVMs.note(i.Machine, query(), patience, clock.Now(ctx))
+	onCeph := query()
+	impact := s.workingVMs.note(s.checkOf(ctx, state, i.Service, i.Machine), onCeph)
 	join()
 	impact.RespondingAddress = outside.RespondingAddress
 	impact.ChangingFile = outside.ChangingFile
@@ -213,25 +213,25 @@ type failedProbes struct {
 
 type failureSeries struct{ first, last time.Time }
 
-// limit removes the failure from a result once such failures have lasted for patience. The VMs of a machine that hangs must not
+// limit removes the failure from a result once such failures have lasted for guests_after. The VMs of a machine that hangs must not
 // stay down because of a fault on another node.
-func (f *failedProbes) limit(machine core.NodeName, impact core.Impact, patience time.Duration, now time.Time) core.Impact {
+func (f *failedProbes) limit(check vmCheck, impact core.Impact) core.Impact {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if impact.Failure == "" {
-		delete(f.machines, machine)
+		delete(f.machines, check.machine)
 		return impact
 	}
-	series, isKnown := f.machines[machine]
-	if !isKnown || now.Sub(series.last) >= workingVMsForgotten {
-		series.first = now
+	series, isKnown := f.machines[check.machine]
+	if !isKnown || !check.follows(series.last) {
+		series.first = check.at
 	}
-	series.last = now
+	series.last = check.at
 	if f.machines == nil {
 		f.machines = map[core.NodeName]failureSeries{}
 	}
-	f.machines[machine] = series
-	if now.Sub(series.first) >= patience {
+	f.machines[check.machine] = series
+	if check.at.Sub(series.first) >= check.patience {
 		impact.Failure = ""
 	}
 	return impact

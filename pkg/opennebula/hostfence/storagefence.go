@@ -88,7 +88,7 @@ func (w witness) JudgeVMs(ctx context.Context, machine core.NodeName, workingDis
 	state := w.Cluster.State()
 	impact := failedImpact(failure)
 	impact.WorkingDisk = workingDisk
-	return w.objectionTo(machine, w.workingVMs.note(machine, impact, state.GuestsAfter(w.service), clock.Now(ctx)))
+	return w.objectionTo(machine, w.workingVMs.note(w.checkOf(ctx, &state, w.service, machine), impact))
 }
 
 // objectionTo returns the gate's verdict on an impact. CheckSilence applies the waits, which may not have expired yet.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/storage/ceph"
 )
 
 func TestVMsThatHaveWorkedGetTheirOwnWait(t *testing.T) {
@@ -14,6 +15,7 @@ func TestVMsThatHaveWorkedGetTheirOwnWait(t *testing.T) {
 	working, failed := core.Impact{WorkingDisk: "one/one-1"}, core.Impact{Failure: "timed out"}
 	for _, check := range []struct {
 		second int64
+		silent time.Duration
 		found  core.Impact
 		want   bool
 	}{
@@ -26,8 +28,13 @@ func TestVMsThatHaveWorkedGetTheirOwnWait(t *testing.T) {
 		{second: 180},
 		{second: 200, found: working},
 		{second: 1000}, // another silence
+		{second: 1100, found: working},
+		{second: 1170, silent: time.Minute}, // heard since
+		{second: 1200, found: working},
+		{second: 1230, silent: 2 * time.Minute, want: true},
 	} {
-		if got := w.note("a", check.found, time.Minute, time.Unix(check.second, 0)).WorkedRecently; got != check.want {
+		of := vmCheck{machine: "a", at: time.Unix(check.second, 0), silent: check.silent, patience: time.Minute}
+		if got := w.note(of, check.found).WorkedRecently; got != check.want {
 			t.Errorf("at %d s: %t", check.second, got)
 		}
 	}
@@ -51,7 +58,7 @@ func TestClientsThatMayBeTheVM(t *testing.T) {
 		"a backup on another node":       {other, nil, false},
 		"no lock and no known address":   {unknown, nil, true},
 	} {
-		if got := mayBeClientOf(&state, "a", c.client, c.owners); got != c.want {
+		if got := mayBeClientOf(&state, "a", c.client, c.owners, nil); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
@@ -61,7 +68,39 @@ func TestClientsThatMayBeTheVM(t *testing.T) {
 		t.Fatal(err)
 	}
 	state.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
-	if !mayBeClientOf(&state, "a", other, []string{other}) {
+	if !mayBeClientOf(&state, "a", other, []string{other}, nil) {
 		t.Error("the lock owner does not count, although another node masquerades the machine")
+	}
+}
+
+func TestMirrorOfAnUnlockedDiskIsNoWorkingVM(t *testing.T) {
+	const mirror, silent, vm = "192.0.2.9:0/1", "192.0.2.1:0/1", "192.0.2.1:0/2"
+	clients := map[string]ceph.ImageClients{
+		"one/locked":   {Owners: []string{silent}, Responding: []string{mirror}},
+		"one/unlocked": {Responding: []string{mirror}},
+	}
+	if disk := firstWorkingDisk(&core.State{}, "h1", clients); disk != "" {
+		t.Errorf("the mirror of %s counts as a VM", disk)
+	}
+	clients["one/unlocked"] = ceph.ImageClients{Responding: []string{mirror, vm}}
+	if disk := firstWorkingDisk(&core.State{}, "h1", clients); disk != "one/unlocked" {
+		t.Errorf("a VM that has not written yet is missed: got %q", disk)
+	}
+}
+
+func TestFailedProbesOfAnEarlierSilenceDoNotCount(t *testing.T) {
+	var probes failedProbes
+	for _, check := range []struct {
+		second, silent int64
+		wantFailure    bool
+	}{
+		{second: 60, silent: 60, wantFailure: true},
+		{second: 130, silent: 60, wantFailure: true}, // heard since
+		{second: 190, silent: 120},
+	} {
+		of := vmCheck{machine: "a", at: time.Unix(check.second, 0), silent: time.Duration(check.silent) * time.Second, patience: time.Minute}
+		if got := probes.limit(of, core.Impact{Failure: "timed out"}); (got.Failure != "") != check.wantFailure {
+			t.Errorf("at %d s: failure %q", check.second, got.Failure)
+		}
 	}
 }

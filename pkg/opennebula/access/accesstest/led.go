@@ -38,7 +38,7 @@ func NewLed(t *testing.T, level int) *Led {
 
 // DaemonOf returns the daemon of the node, whose BMCs report what the test wants.
 func (l *Led) DaemonOf(node core.NodeName, off bool, power error) *access.Daemon {
-	return &access.Daemon{Server: &requests.Server{
+	daemon := &access.Daemon{Server: &requests.Server{
 		Node: node, Cluster: l, Token: func() string { return fmt.Sprint(l.Tokens.Add(1)) },
 		Facts: func(context.Context) api.Facts {
 			l.Lock()
@@ -46,6 +46,8 @@ func (l *Led) DaemonOf(node core.NodeName, off bool, power error) *access.Daemon
 			return api.Facts{View: l.View(), Quorum: !l.NoLeader}
 		}, Go: func(f func(context.Context)) { l.running.Go(func() { f(l.daemon) }) },
 	}, IsOff: func(context.Context, core.NodeName) (bool, error) { return off, power }, FrontEnds: l.frontEnds, IsPlanActive: noPlan, ListCrashes: noCrashes}
+	daemon.OwnView = func(core.State) core.View { return daemon.Facts(l.daemon).View }
+	return daemon
 }
 
 // Run calls f while the cluster has a leader.
