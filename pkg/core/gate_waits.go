@@ -73,6 +73,19 @@ func (g gate) longestWait() Verdict {
 	if g.Kind == StorageFenceForVMs && g.isFenceDemanded() {
 		return Verdict{Reason: "an operator has requested its fence"}
 	}
+	longest := g.lastWait()
+	if longest.Rule != "" && longest.Until <= g.now {
+		return Verdict{Reason: longest.Reason}
+	}
+	return longest
+}
+
+// LastWait returns the wait for a silent machine that expires last, also if it has expired.
+func LastWait(s *State, v View, now Time, i Intervention) Verdict {
+	return gate{&decider{s: *s, v: v, now: max(now, s.Now)}, i}.lastWait()
+}
+
+func (g gate) lastWait() Verdict {
 	var longest Verdict
 	for _, w := range waits {
 		if !slices.Contains(w.kinds, g.Kind) {
@@ -83,9 +96,6 @@ func (g gate) longestWait() Verdict {
 		if reason != "" && isLonger {
 			longest = Verdict{Rule: w.rule, Reason: reason, Until: until}
 		}
-	}
-	if longest.Rule != "" && longest.Until <= g.now {
-		return Verdict{Reason: longest.Reason}
 	}
 	return longest
 }

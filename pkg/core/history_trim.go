@@ -67,8 +67,9 @@ func (n *nextState) oldestEvents() map[int]bool {
 		}
 		key := problemKeyOf(e)
 		begin, isOpen := open[key]
+		isBeginning := e.Kind == EventProblem && !isOpen
 		switch {
-		case e.Kind == EventProblem && !isOpen && len(open) < maxKeptProblems && n.keepsOpenProblem(key):
+		case isBeginning && len(open) < maxKeptProblems && n.keepsOpenProblem(key):
 			open[key] = i
 			continue
 		case e.Kind == EventResolved && isOpen:
@@ -84,7 +85,8 @@ func (n *nextState) oldestEvents() map[int]bool {
 func (s *State) keepsOpenProblem(key problemKey) bool {
 	hasMachine := key.node == "" || s.Spec.Machine(key.node) != nil
 	hasService := key.service == "" || s.Spec.Service(key.service) != nil
-	return s.countsRepeats() && !key.network && hasMachine && hasService
+	hasSubject := hasMachine && hasService
+	return s.countsRepeats() && !key.network && hasSubject
 }
 
 // oldestCursor returns the newest event that all readers have passed.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
+	"github.com/keepone-ha/keepone/pkg/status"
 )
 
 // problemKey identifies something that goes wrong with one event and is resolved with another.
@@ -64,7 +65,7 @@ func (c *collector) reportsVMsDown(node core.NodeName) bool {
 	for key, p := range c.problems {
 		isAboutItsVMs := key.kind == core.EventVMs && key.node == node
 		if isAboutItsVMs && p.newest.What == history.VMsStillDown && !c.hasReceived(p.newest) {
-			_, hasCard := c.write.cardOfVMs(node)
+			_, hasCard := c.write.card(status.CardID(status.KindVMs, node))
 			return hasCard
 		}
 	}

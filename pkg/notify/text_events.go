@@ -27,7 +27,7 @@ func (w *writer) vms(r history.Record, wasReported bool, leaderless *outage.Outa
 	}
 	n.what = w.vmsText(r, leaderless)
 	if r.What == history.VMsStillDown {
-		w.useCardOfVMs(&n, r.Node)
+		w.useCard(&n, status.CardID(status.KindVMs, r.Node))
 	}
 	if wasReported {
 		n.audience = core.SeverityCritical
@@ -47,21 +47,21 @@ func (w *writer) vmsText(r history.Record, leaderless *outage.Outage) string {
 	return text
 }
 
-// cardOfVMs returns the card of the status that shows the VMs of a lost host.
-func (w *writer) cardOfVMs(host core.NodeName) (status.Card, bool) {
+// card returns the card that the status has now.
+func (w *writer) card(id string) (status.Card, bool) {
 	if len(w.features) == 0 {
 		return status.Card{}, false
 	}
-	return w.status().Card(status.CardID(status.KindVMs, host))
+	return w.status().Card(id)
 }
 
-// useCardOfVMs gives a note about VMs that are down the words and the advice of the status.
-func (w *writer) useCardOfVMs(n *note, host core.NodeName) {
-	card, hasCard := w.cardOfVMs(host)
+// useCard gives a note about something that is still down the words and the advice of the status.
+func (w *writer) useCard(n *note, id string) {
+	card, hasCard := w.card(id)
 	if !hasCard || card.Severity != core.SeverityCritical {
 		return
 	}
-	if card.Pressing { // otherwise the card is about the fence of the host
+	if card.Pressing { // otherwise the title of the event is more precise
 		n.title = card.Title
 		n.what = card.Text
 		n.needsTitle = true

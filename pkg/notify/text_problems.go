@@ -53,7 +53,8 @@ func (w *writer) bmcProblem(node core.NodeName, nodeWasDown bool) note {
 func (w *writer) networkProblem(r history.Record) note {
 	n := newNote(core.SeverityCritical, w.name(r.Service)+" has no network")
 	n.what = fmt.Sprintf("Users can't reach it on %s.", r.Node)
-	n.advice = []string{"Check cable, switch and bridge. It moves if another node stays connected."}
+	n.advice = []string{seeStatus}
+	w.useCard(&n, status.CardID(status.KindNetwork, r.Service))
 	n.group = group{groupKey{topic: topicNetwork}, string(r.Service), func(count int, names string) (string, string) {
 		return fmt.Sprintf("%d services have no network", count), fmt.Sprintf("Users can't reach %s.", names)
 	}}
@@ -65,6 +66,7 @@ func (w *writer) storageProblem(service core.ServiceName) note {
 	n := newNote(core.SeverityCritical, w.name(service)+" has a storage problem")
 	n.what = "It may hang, and can't start again on any node."
 	n.advice = []string{"Fix the cause: `ceph status` and `ceph df` show it."}
+	w.useCard(&n, status.CardID(status.KindStorage, service))
 	n.group = group{groupKey{topic: topicStorage}, string(service), func(count int, names string) (string, string) {
 		return fmt.Sprintf("%d services have a storage problem", count), names + " may hang, and can't start again on any node."
 	}}

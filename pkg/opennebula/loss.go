@@ -82,7 +82,7 @@ type Loss struct {
 	Names []string `json:",omitempty"`
 	// RunningNames contains the names of the first VMs in Running.
 	RunningNames []string `json:",omitempty"`
-	// Released is when VMs last stopped waiting for one with a higher priority.
+	// Released is when VMs last stopped waiting, such as for a host or for a VM with a higher priority.
 	Released core.Time `json:",omitempty"`
 	// Migrating lists the VMs of Pending that may never have stopped: they were being migrated, or their host was only
 	// cut off from Ceph.
@@ -166,6 +166,8 @@ type Wait struct {
 	Names  []string `json:"names"`  // of the first five
 	// `keepone vm start` starts them
 	NeedsRequest bool `json:"needsRequest,omitempty"`
+	// the host whose fence or return ends the wait
+	SilentHost string `json:"silentHost,omitempty"`
 }
 
 // WaitsFor is the condition that the VMs of a Wait are waiting for.

@@ -75,6 +75,7 @@ func (h LostHost) downProblem(now core.Time) status.Finding {
 		causes = append(causes, w.Text())
 	}
 	f.Steps = append(f.Steps, h.waitAdvice()...)
+	f.MayPass = h.awaitsOnlySilentHosts
 	isStarting := h.Obstacle == "" && len(h.loss.StartingVMs()) > 0
 	isSlow := h.loss.Times.Answered != 0 && h.loss.IsSlow(now)
 	switch {

@@ -37,10 +37,11 @@ type LostHost struct {
 	// why keepone can do nothing about the whole host, or empty
 	Obstacle string `json:"obstacle"`
 
-	loss             Loss
-	isNode           bool
-	awaitsComparison bool // after a rollback or restore. The row is not updated meanwhile
-	canPowerOn       bool
+	loss                  Loss
+	isNode                bool
+	awaitsComparison      bool // after a rollback or restore. The row is not updated meanwhile
+	awaitsOnlySilentHosts bool
+	canPowerOn            bool
 }
 
 // GuardedHost is a KVM host that runs keepone-guard alone.
@@ -75,6 +76,7 @@ func lostHostsOf(snapshot api.Snapshot) []LostHost {
 		one.awaitsComparison = snapshot.State.Services[core.ServiceName(service)].TurnedBack.Pending()
 		one.canPowerOn = snapshot.State.CanPowerOn(core.NodeName(machine))
 		_, one.isNode = snapshot.State.Nodes[core.NodeName(machine)]
+		one.awaitsOnlySilentHosts = awaitOnlySilentHosts(snapshot, core.ServiceName(service), one.Waits)
 		one.Running, _ = l.Counts()
 		if one.Running > 0 {
 			one.Seconds = status.Seconds(l.Times.Ran.Sub(l.Times.Heard))
@@ -82,6 +84,15 @@ func lostHostsOf(snapshot api.Snapshot) []LostHost {
 		lost = append(lost, one)
 	}
 	return lost
+}
+
+// awaitOnlySilentHosts reports whether each of some waits is for a host that keepone still gives time before it fences it.
+func awaitOnlySilentHosts(snapshot api.Snapshot, service core.ServiceName, waits []Wait) bool {
+	needsMore := func(w Wait) bool {
+		machine, isKnown := MachineOf(&snapshot.State, w.SilentHost)
+		return !isKnown || !status.IsGivenTime(snapshot, core.Intervention{Kind: core.PowerOffForVMs, Machine: machine, Service: service})
+	}
+	return len(waits) > 0 && !slices.ContainsFunc(waits, needsMore)
 }
 
 func describe(snapshot api.Snapshot, s *status.Status) {

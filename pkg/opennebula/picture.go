@@ -62,6 +62,8 @@ type Picture struct {
 	tracked  map[int]VMNow // the VMs that keepone is to start
 	movedTo  map[int]move
 	isBlind  bool // the front-end is not known to run
+	// unconfirmed are the VMs whose record may be outdated since a rollback.
+	unconfirmed Unconfirmed
 }
 
 // move is the restart of a VM after a loss that is not over.
@@ -80,6 +82,7 @@ func NewPicture(snapshot api.Snapshot, st *status.Status, service core.ServiceNa
 		return svc.Name == string(service) && svc.Condition == status.ConditionRunning
 	}
 	p.isBlind = !snapshot.Facts.Quorum || !slices.ContainsFunc(st.Services, runs) || p.state.Services[service].TurnedBack.Pending()
+	p.unconfirmed = UnconfirmedOf(p.state, service)
 	for _, n := range st.Nodes {
 		p.machines[core.NodeName(n.Name)] = n.Condition
 	}
@@ -196,6 +199,8 @@ func (p *Picture) conditionOf(vm Sighting) (VMCondition, string) {
 		return VMMayBeDown, string(machine) + " does not respond"
 	case p.isBlind || vm.Listed == VMNotKnown || host == status.ConditionNotKnown:
 		return VMNotKnown, ""
+	case p.unconfirmed.Has(vm.ID):
+		return VMNotKnown, "no host has confirmed it since the rollback or restore"
 	case isWatched && p.hasUnnoticedBoot(machine):
 		return VMNotKnown, string(machine) + " has rebooted"
 	}

@@ -70,6 +70,7 @@ func addTolerance(snapshot api.Snapshot, s status.Status, t *status.Tolerance) {
 		t.NeedsBMC = t.NeedsBMC || vms.BMCOnly > 0
 		switch {
 		case summary.Unknown != "":
+			t.LacksVMs = true
 			t.Unknown = cmp.Or(t.Unknown, "VM protection is unknown, because "+summary.Unknown)
 		case vms.Unknown > 0:
 			t.Unknown = cmp.Or(t.Unknown, fmt.Sprintf("the protection of %d %s is unknown", vms.Unknown, phrase.Plural(vms.Unknown, "VM", "VMs")))

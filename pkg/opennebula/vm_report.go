@@ -91,7 +91,8 @@ func NewVMReport(s *core.State, now Instant, vm VMProtection) VMReport {
 		r.noteDown(stopped.Waits)
 	}
 	if !r.IsDown && vm.Condition.IsMissed() { // no restart has taken it up yet
-		r.IsDown, r.WaitsFor, r.Reason = true, ForHost, vm.Now.Reason
+		r.IsDown = true
+		r.WaitsFor, r.Reason = ForHost, vm.Now.Reason
 		if vm.Condition == VMMayBeDown {
 			r.WaitsFor = ForProof
 		}

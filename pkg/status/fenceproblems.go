@@ -60,11 +60,9 @@ func (b builder) fenceProblem(fence core.Fence) Finding {
 		f.Title, f.Cause = Fact("the storage client of a service on this node is not cut off yet %s", attempt), ""
 		f.Variant = "storage-client"
 		f.Effect = "The service waits for that. The node itself responds"
-		f.Steps = []string{
-			"fix the error of the last attempt, usually in the storage or in the permissions of keepone's key. The node can stay on",
-			fmt.Sprintf("If that is not possible: `keepone fence %s` powers it off with everything on it", fence.Node),
-		}
-		return f
+		return b.waitUnlessStuck(f,
+			"If an attempt fails, fix its error, usually in the storage or in the permissions of keepone's key. The node can stay on",
+			fmt.Sprintf("If that is not possible: `keepone fence %s` powers it off with everything on it", fence.Node))
 	case isOnline:
 		f.Effect = noProof
 		return b.waitUnlessStuck(f, repairBMC)

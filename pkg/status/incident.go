@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
@@ -48,21 +49,37 @@ func (b builder) orderOf(node core.NodeName) core.Request {
 // isStuck reports whether the fence of a node has taken so long that an operator has to help.
 func (b builder) isStuck(node core.NodeName) bool {
 	age, failed := time.Duration(0), false
-	if b.isLost(node) {
-		age = b.facts.View.Nodes[node].Silent
-	}
 	if f := b.openFence(node); f != nil {
-		age, failed = max(age, b.facts.Now.Sub(f.Ordered)), f.Note != ""
+		age, failed = b.facts.Now.Sub(f.Ordered), f.Note != ""
 	}
 	for name, svc := range b.state.Services {
-		if b.holds(node, name) && svc.Blocked != "" {
-			failed = true
+		if !b.holds(node, name) {
+			continue
+		}
+		failed = failed || svc.Blocked != ""
+		if b.isLost(node) { // the fence of any other node begins only after a wait, which does not count
+			age = max(age, b.facts.View.Nodes[node].Silent)
 		}
 	}
 	if failed {
 		return age >= stuckAfter
 	}
 	return age >= slowFence
+}
+
+// IsGivenTime reports whether keepone still waits for a silent machine before an intervention, or has only just stopped waiting.
+func IsGivenTime(snapshot api.Snapshot, i core.Intervention) bool {
+	state, facts := &snapshot.State, snapshot.Facts
+	if core.Patience(state, facts.View, facts.Now, i).Waits() {
+		return true
+	}
+	if i.Kind == core.PowerOffForVMs { // the checks before a fence for VMs take some seconds
+		wait := core.LastWait(state, facts.View, facts.Now, i)
+		silent := max(facts.View.Nodes[i.Machine].Silent, facts.View.Hosts[i.Machine].Silent)
+		return silent < patience+stuckAfter || facts.Now < wait.Until.Add(stuckAfter)
+	}
+	first := slices.IndexFunc(state.PowerOffs, func(off core.PowerOff) bool { return off.BootID == state.Nodes[i.Machine].BootID })
+	return first >= 0 && facts.Now.Sub(state.PowerOffs[first].At) < stuckAfter
 }
 
 // lossOf returns what is known about a lost node.
@@ -187,7 +204,8 @@ func (b builder) wordFence(c *Card, s Status) {
 		}
 	case b.isStuck(name):
 		c.Text, c.Steps = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
-		if b.mayStillBeCutOff(name, down) {
+		powerOff := core.Intervention{Kind: core.PowerOffForFailover, Machine: name}
+		if b.mayStillBeCutOff(name, down) || (order.By == "" && IsGivenTime(b.snapshot(), powerOff)) {
 			c.Text, c.MayPass = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove yet that "+c.name+" is off, or is cut off from the storage."), true
 		}
 	case len(down) == 0:
@@ -203,7 +221,8 @@ func (b builder) mayStillBeCutOff(node core.NodeName, down []Service) bool {
 	needsOtherProof := func(svc Service) bool {
 		return b.state.PolicyNeedsPowerOff(node) || !slices.Contains(b.state.Spec.PolicyOf(core.ServiceName(svc.Name)).Proofs, core.ProofStorage)
 	}
-	return b.isLost(node) && b.facts.View.Nodes[node].Silent < patience && len(down) > 0 && !slices.ContainsFunc(down, needsOtherProof)
+	isBrief := b.isLost(node) && b.facts.View.Nodes[node].Silent < patience
+	return isBrief && len(down) > 0 && !slices.ContainsFunc(down, needsOtherProof)
 }
 
 // orderText returns a title such as "Failover requested by root".

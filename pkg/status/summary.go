@@ -12,7 +12,7 @@ import (
 // Summary answers the first questions of an operator: does it run, and what do I have to do? It contains no times, because a
 // screen reader announces each change.
 type Summary struct {
-	// "none", "wait" (keepone is working, or the disturbance may pass), "soon" or "now"
+	// "none", "wait" (keepone is working, the disturbance may pass, or a verdict is not known), "soon" or "now"
 	Urgency  Urgency `json:"urgency"`
 	Headline string  `json:"headline"` // what matters most
 	ToDo     string  `json:"toDo"`     // whether an operator has to act
@@ -66,7 +66,8 @@ func (s Status) summary() Summary {
 	shown := slices.DeleteFunc(slices.Clone(s.Cards), func(c Card) bool { return c.Muted != nil })
 	out := Summary{Headline: s.headline(shown, topics)}
 	var isDisturbed bool
-	if out.Urgency, out.ToDo, isDisturbed = s.toDoInFailure(shown, topics); !isDisturbed {
+	out.Urgency, out.ToDo, isDisturbed = s.toDoInFailure(shown, topics)
+	if !isDisturbed {
 		out.Urgency, out.ToDo = s.toDoAtRest(shown, topics)
 	}
 	return out
@@ -98,7 +99,9 @@ func (s Status) servicesText() string {
 	with := func(conditions ...Condition) []Service {
 		return slices.DeleteFunc(slices.Clone(s.Services), func(svc Service) bool { return !slices.Contains(conditions, svc.Condition) })
 	}
-	down, uncertain, running := with(ConditionDown, ConditionPaused), with(ConditionMayBeDown, ConditionNotKnown), with(ConditionRunning)
+	down := with(ConditionDown, ConditionPaused)
+	uncertain := with(ConditionMayBeDown, ConditionNotKnown)
+	running := with(ConditionRunning)
 	switch {
 	case len(s.Services) == 0:
 		return "There is no service yet"
@@ -186,6 +189,7 @@ func (s Status) toDoAtRest(shown []Card, topics map[Topic]string) (Urgency, stri
 	warnings := len(slices.DeleteFunc(slices.Clone(shown), func(c Card) bool { return c.Severity != core.SeverityWarning }))
 	_, hasWork := topics[TopicPlannedWork]
 	_, isDown := topics[TopicDown]
+	isRunning := func(svc Service) bool { return svc.Condition == ConditionRunning }
 	switch {
 	case len(shown) > 0 && shown[0].Pressing && KindOf(shown[0].ID).Prompt != "":
 		return UrgencySoon, KindOf(shown[0].ID).Prompt
@@ -199,12 +203,17 @@ func (s Status) toDoAtRest(shown []Card, topics map[Topic]string) (Urgency, stri
 		return UrgencyWait, toDoPlanned
 	case len(s.Cards) == 0 && s.Tolerance.Answer == ToleranceNo:
 		return UrgencySoon, terminal.Sentence(s.Tolerance.Text())
+	case s.Tolerance.LacksVMs && slices.ContainsFunc(s.Services, isRunning): // a warning may only be missing
+		return UrgencyWait, toDoLater + "The protection of the VMs is not known at the moment."
 	case len(shown) == 1:
 		return UrgencyNone, toDoLater + shown[0].Title + "."
 	case len(shown) > 0:
 		return UrgencyNone, toDoLater + "There are " + phrase.CountWith(len(shown), "notice", "notices") + " below."
 	case len(s.Cards) > 0:
 		return UrgencyNone, toDoLater + phrase.CountWith(len(s.Cards), "known problem is", "known problems are") + " muted."
+	}
+	if s.Tolerance.Answer == ToleranceUnknown {
+		return UrgencyNone, toDoLater + terminal.Sentence(s.Tolerance.Text())
 	}
 	return UrgencyNone, "Nothing is wrong. You don't have to do anything. " + terminal.Sentence(s.Tolerance.Text())
 }

@@ -19,6 +19,8 @@ type Tolerance struct {
 	NeedsBMC bool   `json:"needsBmc"`
 	Unknown  string `json:"unknown"` // what could not be checked, or empty
 	Gaps     []Gap  `json:"gaps"`    // why the answer is "no"
+	// LacksVMs means that there is no current verdict on the VMs of a front-end.
+	LacksVMs bool `json:"-"`
 
 	subject         string // the services in a sentence
 	servicesSurvive bool   // as far as the leader knows

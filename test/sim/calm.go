@@ -17,6 +17,9 @@ const calmStep = 2500 * time.Millisecond
 func (w *World) rest(calm time.Duration) {
 	const played = 2 * time.Second
 	w.Run(w.now + played)
+	for until := w.now + time.Minute; w.now < until && w.isNetworkReportedLost() && !w.checks.failed(); {
+		w.Run(w.now + played)
+	}
 	if w.checks.failed() || w.unsettled() != "" {
 		return
 	}
@@ -35,6 +38,22 @@ func (w *World) rest(calm time.Duration) {
 		}
 	}
 	w.Run(w.now + played)
+}
+
+// isNetworkReportedLost reports whether a node still waits for a repaired network of a service to be steady. A calm would count as
+// part of that loss.
+func (w *World) isNetworkReportedLost() bool {
+	for _, n := range w.nodes {
+		if n.daemon == nil {
+			continue
+		}
+		for _, uplink := range n.daemon.says().Uplinks {
+			if uplink.Problem != "" {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // skip delays all events, and delivers one heartbeat of each machine.

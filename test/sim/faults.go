@@ -199,6 +199,7 @@ func (w *World) strike(a Act) {
 		return
 	}
 	w.note(eventScript, "%s", a)
+	w.checks.picture.calls.noteChange(w.now + max(a.For, a.duration()))
 	w.faults.missed = false
 	repair := commandOf(a.Command).begin(w, n, a)
 	if !w.faults.missed {
@@ -286,6 +287,7 @@ func (w *World) where(name string) *node {
 // repairAll repairs everything, and boots the machines that a fault has left off.
 func (w *World) repairAll() {
 	w.say("everything is repaired")
+	w.checks.picture.calls.noteChange(w.now + allStepsBound) // the operator follows the advice from here on
 	if w.shape.Scripted {
 		w.handOver()
 	}

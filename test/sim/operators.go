@@ -196,6 +196,7 @@ func (w *World) useAt(n *node, method string, in any, ended func(answer any, err
 		w.noEffect()
 		return nil
 	}
+	w.checks.picture.calls.noteChange(w.now)
 	body, err := format1.Marshal(in)
 	if err != nil {
 		panic(err)

@@ -26,6 +26,7 @@ type pictureWatch struct {
 	services map[int]*time.Duration
 	vms      map[int]*time.Duration
 	pauses   map[*holding]*time.Duration
+	calls    callWatch
 }
 
 func timerOf[K comparable](timers *map[K]*time.Duration, key K) *time.Duration {
@@ -52,7 +53,8 @@ func (c *checks) checkPicture() {
 			c.checkStatusOf(n, status.NewStatus(w.ownSnapshot(n), statusFeatures))
 		}
 	}
-	if !w.hasLeader() || !w.raft.leader.alive() || (!isDisturbed && w.allServed() && !w.cloud.anyDown()) {
+	isWell := !isDisturbed && c.picture.calls.call == "" && w.allServed() && !w.cloud.anyDown()
+	if !w.hasLeader() || !w.raft.leader.alive() || isWell {
 		clear(c.picture.services)
 		clear(c.picture.vms)
 		return
@@ -61,6 +63,7 @@ func (c *checks) checkPicture() {
 	c.checkStatusOf(w.raft.leader, s)
 	c.checkServicesIn(s)
 	c.checkVMsIn(s)
+	c.checkCallIn(s)
 }
 
 func (w *World) hearsLeader(n *node) bool {
@@ -142,10 +145,22 @@ func (c *checks) checkVMsIn(s status.Status) {
 	}
 }
 
-// checkProtectionIn checks that the summary is not green while a reading has found an unprotected VM.
+// checkProtectionIn checks that the summary is not green while a reading has found an unprotected VM. That VM also needs a card of
+// its own, unless a lost machine or planned work may be the cause.
 func (c *checks) checkProtectionIn(s status.Status, reading opennebula.ProtectionReport) {
-	_, isCurrent := opennebula.SumOfProtection(s)
-	if isCurrent && reading.Summary.VMs.Unprotected > 0 && s.Summary.Urgency == status.UrgencyNone {
-		c.breaks("%d VMs are not protected, and the status says: %s", reading.Summary.VMs.Unprotected, s.Summary.ToDo)
+	w, count := c.w, reading.Summary.VMs.Unprotected
+	if _, isCurrent := opennebula.SumOfProtection(s); !isCurrent || count == 0 {
+		return
+	}
+	isLost := func(h opennebula.HostProtection) bool { return h.Lost }
+	isAway := func(n status.Node) bool { return n.State != string(core.NodeOnline) }
+	hasPlannedWork := s.Maintenance != nil || w.plan() != ""
+	hasOtherCause := hasPlannedWork || slices.ContainsFunc(reading.Hosts, isLost) || slices.ContainsFunc(s.Nodes, isAway)
+	_, hasCard := s.Card(status.CardID(opennebula.KindUnprotected, service(0)))
+	switch {
+	case s.Summary.Urgency == status.UrgencyNone:
+		c.breaks("%d VMs are not protected, and the status says: %s", count, s.Summary.ToDo)
+	case !hasCard && !hasOtherCause:
+		c.breaks("%d VMs are not protected, and no card of the status says so", count)
 	}
 }

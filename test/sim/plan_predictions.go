@@ -32,6 +32,14 @@ func drawPrediction(rng *rand.Rand, shape Shape) Episode {
 	if shape.Guests > 0 && rng.IntN(4) == 0 {
 		e.Acts = append(e.Acts, Act{Command: []string{"vm-never-writes", "vm-writes-elsewhere"}[rng.IntN(2)], Where: lost.Where, Much: 1})
 	}
+	if shape.Guests > 0 && rng.IntN(8) == 0 { // nothing protects that VM, and a drain must not hide that
+		other := drawAct(rng, shape, commandOf("ask-drain"))
+		other.At, other.For = 0, 0
+		e.Acts = append(e.Acts, other, Act{Command: "vm-writes-elsewhere", Where: lost.Where, Much: 1}, Act{Command: "bmc-dead", Where: lost.Where, Much: 1})
+		lost.At = deviceNoticeTime
+		e.Acts = append(e.Acts, lost)
+		return e
+	}
 	possible := weaknesses
 	if shape.Manager == core.ManagerPacemaker {
 		possible = slices.Concat(weaknesses, pacemakerWeaknesses)

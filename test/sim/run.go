@@ -104,6 +104,7 @@ func (w *World) end() {
 // settle.
 func (w *World) episode(e Episode) string {
 	began, last := w.now, time.Duration(0)
+	w.checks.picture.calls = callWatch{}
 	for _, a := range e.Acts {
 		w.at(a.At, func() { w.strike(a) })
 		last = a.At

@@ -30,7 +30,8 @@ func CheckShown(s core.State, ask api.Request) error {
 func checkMuteShown(s *core.State, ask api.Mute) error {
 	row, isMuted := status.MuteTable.Get(s, ask.ID)
 	next := slices.IndexFunc(s.History, func(e core.Event) bool { return e.ID > ask.ShownEvent })
-	if !isMuted || ask.ShownEvent == 0 || next < 0 || row.At < s.History[next].At {
+	wasMutedSince := isMuted && next >= 0 && row.At >= s.History[next].At
+	if ask.ShownEvent == 0 || !wasMutedSince {
 		return nil
 	}
 	return refuseChange(fmt.Sprintf("%s muted %s for %s at %s",

@@ -111,7 +111,8 @@ func (c circumstances) lackingOf(vms []opennebula.VMProtection) opennebula.Lacki
 		if isExposed {
 			exposed++
 		}
-		if isExposed || (vm.Protection.IsLacking() && vm.Protection != opennebula.ProtectionUnknown && !c.explain(vm)) {
+		isKnownToLack := vm.Protection.IsLacking() && vm.Protection != opennebula.ProtectionUnknown
+		if isExposed || (isKnownToLack && !c.explain(vm)) {
 			lacking = append(lacking, vm)
 		}
 	}

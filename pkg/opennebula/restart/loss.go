@@ -262,6 +262,7 @@ func (r *recorder) store(ctx context.Context, state *core.State, s *decide.Inven
 	name := l.machine.Name
 	key := opennebula.LossKey(r.Service, name)
 	report, isDue := l.nextReport(r.Cluster.Now())
+	hasNotPassed := l.Told.MayPass && report.Obstacle && !report.MayPass
 	if isDue {
 		l.Told = report
 	}
@@ -281,6 +282,9 @@ func (r *recorder) store(ctx context.Context, state *core.State, s *decide.Inven
 		c.Node = name
 		c.Proof = l.Proof
 		c.Reason = l.row().Reason(name)
+		if hasNotPassed {
+			c.Reason = core.Truncate("This has not passed by itself: "+c.Reason, core.MaxText)
+		}
 		c.Facts = l.row().Facts(name)
 		c.Facts.Affected = ifStorable(state, r.started.affectedBy(s, l.row()))
 		c.Phases = l.Times.Phases()

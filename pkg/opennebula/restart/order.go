@@ -10,7 +10,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
-	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart/decide"
 )
 
@@ -41,14 +40,6 @@ func (r *cloudReader) readStartOrder(ctx context.Context, state *core.State, now
 		order[vm] = awaited
 	}
 	return order
-}
-
-// hasReleased reports whether the plan starts a VM that has waited for the order so far.
-func hasReleased(earlier []opennebula.Wait, p decide.Plan) bool {
-	isReleased := func(vm int) bool { return p[vm].Outcome == decide.InProgress }
-	return slices.ContainsFunc(earlier, func(w opennebula.Wait) bool {
-		return w.For == opennebula.ForOrder && slices.ContainsFunc(w.VMs, isReleased)
-	})
 }
 
 // storeStartOrder commits the order if it has changed.

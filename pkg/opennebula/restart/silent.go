@@ -59,12 +59,11 @@ func (f *fenceRequester) prepareFences(ctx context.Context, state *core.State, m
 type fenceTry struct {
 	silence core.Time // the last heartbeat before it
 
-	mu        sync.Mutex
-	open      bool
-	failure   string
-	next      time.Time
-	pause     time.Duration
-	isRefused bool // the failure is a refusal, because the machine seems well
+	mu      sync.Mutex
+	open    bool
+	failure string
+	next    time.Time
+	pause   time.Duration
 }
 
 func (t *fenceTry) isOpen() bool {
@@ -191,13 +190,8 @@ func (l *loss) withhold(state *core.State, verdict core.Verdict) {
 	default:
 		l.Obstacle = fmt.Sprintf("%s is silent, and is not powered off, because %s", name, verdict.Reason)
 		l.Advice = ifItHangs(name)
-		l.MayPass = l.isBrief() && slices.Contains(signsOfDisturbance, verdict.Rule)
+		l.MayPass = l.isBrief()
 	}
-}
-
-// signsOfDisturbance are the objections of the gate that can apply to a machine that has only lost its network.
-var signsOfDisturbance = []core.GateRule{
-	core.RuleAlive, core.RuleVMsWork, core.RuleMostHosts, core.RuleNoResponse, core.RuleQuorum, core.RuleCephNeedsIt, core.RuleNoGain,
 }
 
 // isBrief reports whether the machine has been silent for less time than a switch needs to reboot.
@@ -264,7 +258,7 @@ func (f *fenceRequester) requestFence(ctx context.Context, l *loss) string {
 	}
 	try.mu.Lock()
 	defer try.mu.Unlock()
-	l.MayPass = try.isRefused && l.isBrief()
+	l.MayPass = l.isBrief()
 	if try.open || clock.Now(ctx).Before(try.next) {
 		return try.failure
 	}
@@ -279,7 +273,6 @@ func (f *fenceRequester) requestFence(ctx context.Context, l *loss) string {
 			try.pause = firstFencePause
 		}
 		try.open, try.failure = false, ""
-		try.isRefused = rpc.IsRefused(err)
 		try.next = clock.Now(ctx).Add(try.pause)
 		if err != nil {
 			try.failure = core.Truncate(strings.TrimSuffix(err.Error(), "."), 2*decide.MaxReason)

@@ -226,6 +226,16 @@ func waitsOf(s *decide.Inventory, p decide.Plan, vms []int) []opennebula.Wait {
 	}
 	for i, group := range groups {
 		groups[i].NeedsRequest = !slices.ContainsFunc(group.VMs, func(vm int) bool { return !p[vm].NeedsRequest })
+		silent := p[group.VMs[0]].SilentHost
+		if !slices.ContainsFunc(group.VMs, func(vm int) bool { return p[vm].SilentHost != silent }) {
+			groups[i].SilentHost = silent
+		}
 	}
 	return groups
+}
+
+// hasReleased reports whether the plan starts a VM that has waited so far. One whose starts keep failing still counts as waiting.
+func hasReleased(earlier []opennebula.Wait, p decide.Plan) bool {
+	isReleased := func(vm int) bool { return p[vm].Outcome == decide.InProgress && !p[vm].KeepsFailing }
+	return slices.ContainsFunc(earlier, func(w opennebula.Wait) bool { return slices.ContainsFunc(w.VMs, isReleased) })
 }

@@ -35,7 +35,8 @@ func printCards(p *terminal.Printer, s status.Status, l layout) {
 	}
 	isUrgent := len(s.Cards) > 0 && s.Cards[0].Severity == core.SeverityCritical // the present failure matters more than the next
 	_, hasOwnCard := s.Card(status.KindTolerance.ID)
-	if !isUrgent && !hasOwnCard && l.short == 0 && len(s.Services) > 0 {
+	hasRoom := !isUrgent && l.short == 0
+	if hasRoom && !hasOwnCard && len(s.Services) > 0 {
 		printTolerance(p, s.Tolerance)
 	}
 }

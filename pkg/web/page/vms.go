@@ -149,7 +149,11 @@ func (v View) vmRow(m *vm) vmRow {
 	if m.Now.Reason != "" {
 		row.Reasons = []string{m.Now.Reason}
 	}
-	if !m.isUp() || m.isOutdated { // an old prediction is worthless
+	if !m.isUp() {
+		return row
+	}
+	if m.isOutdated { // an old prediction is worthless
+		row.Protection = label{Text: "not known now"}
 		return row
 	}
 	row.Protection = protectionLabels[m.Protection]

@@ -88,7 +88,7 @@ func firstEvening(ctx context.Context, c *harness.Cluster, more ...harness.Typed
 		return err
 	}
 	return harness.Await(ctx, machines.FormLimit, "a cluster without a problem", func() error {
-		return c.Says(ctx, first, []string{"status"}, "Nothing is wrong.")
+		return c.AwaitSaid(ctx, harness.FormLimit, first, []string{"status"}, "Nothing is wrong.")
 	})
 }
 

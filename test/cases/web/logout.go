@@ -24,7 +24,7 @@ func (n night) follows(node *lab.Node) func() error {
 // isLoggedOut opens the page of a node with the cookie that the browser still has for it.
 func (n night) isLoggedOut(node *lab.Node) func() error {
 	return func() error {
-		return harness.InTurn(n.Orders(browser.Order{Do: "open", In: n.of(node).URL + "/"}), n.Sees(browser.Has("#problem", "you have logged out")))
+		return harness.InTurn(n.Orders(browser.Order{Do: "open", In: n.of(node).URL + "/"}), n.Sees(browser.Has("#problem", "You have logged out")))
 	}
 }
 

@@ -72,11 +72,12 @@ func (n night) visit(node *lab.Node) func() error {
 	}
 }
 
-// recordStatements makes the page note each statement that it changes to, until another page is opened.
+// recordStatements makes the page note each statement that it changes to, with its first card, until another page is opened.
 func (n night) recordStatements() error {
 	return n.Do(browser.Order{Do: "evaluate", In: `var said = new Set();
 		var statement = () => document.querySelector(".statement [role=status]").innerText.replace(/\s+/g, " "), initial = statement();
-		new MutationObserver(() => { if (statement() != initial) said.add(statement()); }).
+		var firstCard = () => document.querySelector(".cards h2")?.textContent ?? "";
+		new MutationObserver(() => { if (statement() != initial) said.add(statement() + " | " + firstCard()); }).
 			observe(document.body, {subtree: true, childList: true, characterData: true}); 0`})
 }
 

@@ -134,8 +134,10 @@ func TestLockOrRefusalStopsOnlyTheCommandsThatItAffects(t *testing.T) {
 }
 
 func TestStartOnAHostThatIsUpNeedsItsResponse(t *testing.T) {
+	unheard := WaitFor(opennebula.ForHost, "n2 sends no heartbeats and is not proven off")
+	unheard.SilentHost = "n2"
 	checkDecisions(t, map[string]decisionCase{
-		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Silent)), WaitFor(opennebula.ForHost, "n2 sends no heartbeats and is not proven off")},
+		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Silent)), unheard},
 		"it was not queried":      {"UNKNOWN", on(n2), given(notQueried), Decision{NeedsHosts: true}},
 		"it does not respond":     {"UNKNOWN", on(n2), given(withPower(n2, hoststate.Up)), WaitFor(opennebula.ForOperator, "libvirt on n2 does not respond")},
 		"an earlier host runs it": {"UNKNOWN", on(n3, n2), given(runningOn(n3)), WaitFor(opennebula.ForOperator, "it runs on n3")},
@@ -148,7 +150,7 @@ func TestEarlierHostHasToBeRuledOut(t *testing.T) {
 	moves, retry := Decision{Moves: true, Command: vmstate.Migrate}, Decision{Command: vmstate.Retry}
 	silent := withPower(n3, hoststate.Silent)
 	unheard := WaitFor(opennebula.ForOperator, "n3, which sends no heartbeats and is not proven off")
-	unheard.needsProofOf = "n3"
+	unheard.SilentHost, unheard.isHeldUp = "n3", true
 	checkDecisions(t, map[string]decisionCase{
 		"the target lacks it":           {"UNKNOWN", on(n1, n3, n1), given(failedMove), moves},
 		"the target is off":             {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, hoststate.Off)), moves},

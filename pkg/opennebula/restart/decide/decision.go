@@ -29,8 +29,10 @@ type Decision struct {
 	Kind     opennebula.ReasonKind // of the reason, for the forecast. It may be empty
 	// NeedsRequest means that `keepone vm start` ends the wait.
 	NeedsRequest bool
-	// needsProofOf is the name of a silent host that may run the VM, although OpenNebula lists it on another one.
-	needsProofOf string
+	// SilentHost is the name of a host that may run the VM, and is not proven off.
+	SilentHost string
+	// isHeldUp means that OpenNebula lists the VM on another host than that.
+	isHeldUp bool
 	// KeepsFailing means that the VM's starts have failed so often that the status names it, also during an attempt.
 	KeepsFailing bool
 
@@ -82,7 +84,7 @@ func (d Decision) because(kind opennebula.ReasonKind) Decision {
 func (p Plan) HeldUpBy(h *Host) []int {
 	var vms []int
 	for vm, d := range p {
-		if d.needsProofOf == h.Name {
+		if d.isHeldUp && d.SilentHost == h.Name {
 			vms = append(vms, vm)
 		}
 	}

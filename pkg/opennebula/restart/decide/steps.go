@@ -136,7 +136,7 @@ func (c vmCase) waitForOtherHosts() (Decision, bool) {
 			continue
 		case !h.IsUp():
 			d := WaitFor(opennebula.ForOperator, "since a migration it may run on %s, which sends no heartbeats and is not proven off", h.Name)
-			d.needsProofOf = h.Name
+			d.SilentHost, d.isHeldUp = h.Name, true
 			return d, true
 		case !c.Asked:
 			return Decision{NeedsHosts: true}, true

@@ -32,7 +32,9 @@ func (c vmCase) waitForOwnHost() Decision {
 	case machine.IsBeingReleased():
 		return WaitFor(opennebula.ForHost, "%s is back, and is still cut off from Ceph", c.own.Name)
 	case !machine.IsCutOff():
-		return WaitFor(opennebula.ForHost, "%s sends no heartbeats and is not proven off", c.own.Name)
+		d := WaitFor(opennebula.ForHost, "%s sends no heartbeats and is not proven off", c.own.Name)
+		d.SilentHost = c.own.Name
+		return d
 	case isTied:
 		return forObstacle
 	case slices.Contains(machine.Fence.Missed, c.VM):
