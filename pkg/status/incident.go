@@ -61,6 +61,11 @@ func (b builder) isStuck(node core.NodeName) bool {
 			age = max(age, b.facts.View.Nodes[node].Silent)
 		}
 	}
+	for _, gap := range b.facts.View.Gaps {
+		if gap.Machine == node && !b.isLost(node) { // the attempts during a loss of the network say nothing
+			age = min(age, gap.EndedAgo)
+		}
+	}
 	if failed {
 		return age >= stuckAfter
 	}

@@ -172,7 +172,7 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 	}
 	switch svc.State {
 	case StateBlocked:
-		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: b.afterBlocked(svc)}, true
+		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: b.afterBlocked(svc), MayPass: b.isDisturbed(core.ServiceName(svc.Name))}, true
 	case StateFailed, StateWaiting, StateStarting:
 		if svc.detail == detailPaused {
 			return pausedProblem(svc), true
@@ -253,6 +253,19 @@ func (b builder) sharedStorageReason(service string) string {
 		return ""
 	}
 	return shared
+}
+
+// isDisturbed reports whether a node or the storage of a service has been away for less time than a switch needs to reboot, or a
+// node has just returned, and has not repeated its checks yet.
+func (b builder) isDisturbed(service core.ServiceName) bool {
+	for name, node := range b.facts.View.Nodes {
+		isSilent := node.Live != core.LiveOnline && b.state.Nodes[name].State != core.NodeFenced
+		if isSilent && node.Silent < patience {
+			return true
+		}
+	}
+	hasJustEnded := func(gap core.Gap) bool { return gap.EndedAgo < stuckAfter }
+	return slices.ContainsFunc(b.facts.View.Gaps, hasJustEnded) || (b.isStorageAway(service) && !b.hasOldStorageProblem(service))
 }
 
 // isStorageAway reports whether no node that is online gets a response from the storage of a service.

@@ -17,9 +17,6 @@ const calmStep = 2500 * time.Millisecond
 func (w *World) rest(calm time.Duration) {
 	const played = 2 * time.Second
 	w.Run(w.now + played)
-	for until := w.now + time.Minute; w.now < until && w.isNetworkReportedLost() && !w.checks.failed(); {
-		w.Run(w.now + played)
-	}
 	if w.checks.failed() || w.unsettled() != "" {
 		return
 	}
@@ -28,6 +25,8 @@ func (w *World) rest(calm time.Duration) {
 	for left := remembered; left > 0; left -= calmStep {
 		w.skip(min(left, calmStep))
 	}
+	// A check that was in progress, or a network that was not steady yet, seems to have lasted for the whole calm.
+	w.checks.picture.looked = max(w.checks.picture.looked, w.now+2*played)
 	for _, n := range w.nodes {
 		w.freshen(n)
 	}
@@ -38,22 +37,6 @@ func (w *World) rest(calm time.Duration) {
 		}
 	}
 	w.Run(w.now + played)
-}
-
-// isNetworkReportedLost reports whether a node still waits for a repaired network of a service to be steady. A calm would count as
-// part of that loss.
-func (w *World) isNetworkReportedLost() bool {
-	for _, n := range w.nodes {
-		if n.daemon == nil {
-			continue
-		}
-		for _, uplink := range n.daemon.says().Uplinks {
-			if uplink.Problem != "" {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // skip delays all events, and delivers one heartbeat of each machine.
