@@ -206,7 +206,7 @@ func (c *linkChecker) checkSource(file, text string) {
 
 // findPage returns the path of the page that a source file names, or "" if there is no such page.
 func (c *linkChecker) findPage(file, name string) string {
-	directories := []string{path.Dir(file), ".", "docs"}
+	directories := []string{path.Dir(file), ".", "docs", "docs/reference", "docs/explanation"} // some text is generated into those two
 	if rest, found := strings.CutPrefix(name, repositoryURL); found {
 		name = rest
 		directories = []string{"."}

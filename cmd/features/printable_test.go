@@ -23,7 +23,7 @@ func taint(v reflect.Value) {
 	case reflect.String:
 		v.SetString(v.String() + "\x1b[2J\u009b2J\u202e\x1b[31m\nNothing is wrong.")
 	case reflect.Pointer:
-		if !v.IsNil() {
+		if !v.IsNil() && v.Type() != reflect.TypeFor[*status.Kind]() { // the whole program shares a kind
 			taint(v.Elem())
 		}
 	case reflect.Map: // of an api.Extra, whose members are pointers

@@ -57,7 +57,7 @@ func rootCommand(c *console.Console) *cobra.Command {
 		Short: "Keep exactly one OpenNebula front-end running on a cluster",
 		Long: "keepone runs the front-end as a service: a container on shared storage that moves to another node if its node fails.\n\n" +
 			"If something is wrong, run `keepone status`. It shows the cause and what to do. " +
-			"/usr/share/doc/keepone/troubleshooting.md explains each problem.\n\n" +
+			"/usr/share/doc/keepone/how-to/troubleshooting.md helps with problems.\n\n" +
 			"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused, 4 outcome unknown, 5 no quorum or no daemon.",
 		Example:               "keepone status",
 		DisableFlagsInUseLine: true,

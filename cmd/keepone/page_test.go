@@ -20,25 +20,32 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-const commandsPage = "../../docs/commands.md"
-
-// TestCommandsPage checks the generated tables of docs/commands.md. GOLDEN=write updates them. Each table follows a
-// marker: <!--metrics-->, or <!--commands GROUP--> for a group of `keepone --help`.
+// TestCommandsPage checks the table of each group of `keepone --help`.
 func TestCommandsPage(t *testing.T) {
-	text, err := os.ReadFile(commandsPage)
-	if err != nil {
-		t.Fatal(err)
-	}
 	root := rootCommand(&console.Console{})
-	tables := map[string]string{"metrics": metricsTable(t)}
+	tables := map[string]string{}
 	for _, group := range root.Groups() {
 		tables["commands "+group.ID] = commandsTable(root, group.ID)
+	}
+	checkTables(t, "../../docs/reference/commands.md", tables)
+}
+
+func TestMetricsPage(t *testing.T) {
+	checkTables(t, "../../docs/reference/metrics.md", map[string]string{"metrics": metricsTable(t)})
+}
+
+// checkTables checks the generated tables of a page, each of which follows the marker <!--NAME-->. GOLDEN=write updates them.
+func checkTables(t *testing.T, path string, tables map[string]string) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
 	}
 	page := string(text)
 	for name, table := range tables {
 		marker := "<!--" + name + "-->\n\n"
 		if !strings.Contains(page, marker) {
-			t.Fatalf("docs/commands.md lacks the marker <!--%s-->", name)
+			t.Fatalf("%s lacks the marker <!--%s-->", path, name)
 		}
 		page = regexp.MustCompile(marker+`(?:(?:\|.*\n)+\n)?`).ReplaceAllLiteralString(page, marker+table+"\n")
 	}
@@ -46,9 +53,9 @@ func TestCommandsPage(t *testing.T) {
 		return
 	}
 	if os.Getenv("GOLDEN") != "write" {
-		t.Fatal("docs/commands.md is out of date: run `make golden`")
+		t.Fatalf("%s is out of date: run `make golden`", path)
 	}
-	if err := os.WriteFile(commandsPage, []byte(page), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(page), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -34,7 +34,7 @@ func recoverCommand(c *console.Console) *cobra.Command {
 			"The lost nodes must never start keepone with their old data again, or there will be two clusters.\n\n" +
 			"The services, the history and the cluster document are kept. If a lost node ran a service, that node must be fenced or " +
 			"confirmed to be off before the service starts again.\n\n" +
-			"/usr/share/doc/keepone/troubleshooting.md describes each step, under \"Quorum lost permanently\".",
+			"/usr/share/doc/keepone/how-to/recover.md describes each step, under \"Quorum lost permanently\".",
 		Example: "systemctl stop keeponed\nkeepone recover",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return recoverCluster(cmd.Context(), c) },
 	}

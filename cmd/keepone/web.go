@@ -14,7 +14,7 @@ import (
 
 func webCommand(c *console.Console) *cobra.Command {
 	cmd := commandGroup("web", "Manage access to the web page", "keepone web token add ann", webTokenCommand(c), webCACommand(c))
-	cmd.Long = "The web page is disabled until you set `listen` under [web] in node.toml. /usr/share/doc/keepone/web.md " +
+	cmd.Long = "The web page is disabled until you set `listen` under [web] in node.toml. /usr/share/doc/keepone/how-to/web.md " +
 		"explains how."
 	return cmd
 }

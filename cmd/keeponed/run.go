@@ -24,7 +24,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/helper"
 )
 
-// The exit codes of keeponed. docs/commands.md lists them. systemd restarts it after each of them.
+// The exit codes of keeponed. docs/reference/commands.md lists them. systemd restarts it after each of them.
 const (
 	exitOK      = 0
 	exitFailed  = 1

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Copies the manual from a checkout into the package's folder of documents: docs.sh CHECKOUT FOLDER.
 #
-# Messages name a page as /usr/share/doc/keepone/PAGE.md, so the contents of docs/ move up by one level.
+# Messages name a page as /usr/share/doc/keepone/how-to/PAGE.md, so the contents of docs/ move up by one level.
 # The manual's index is README.md there, and the project's README is about.md. Links are rewritten to
 # match, and those to files that the package does not contain lead to the repository.
 set -euo pipefail
@@ -29,6 +29,29 @@ find "$folder" -name '*.md' -printf '%d %p\n' | while read -r depth page; do
 	for ((level = 1; level < depth; level++)); do up+=../; done
 	relink "$page" "../$up" "$up"
 done
+# Messages and files of released versions name these pages.
+while read -r named page; do
+	ln -sf "$page" "$folder/$named"
+done <<END
+administration.md how-to/configuration.md
+adoption.md how-to/adopt.md
+ceph.md how-to/ceph.md
+cluster-document.md reference/settings.md
+fencing.md how-to/fencing.md
+lun.md how-to/luns.md
+luns.md how-to/luns.md
+nodes.md how-to/repair-a-node.md
+notifications.md how-to/notifications.md
+operations.md how-to/nodes.md
+pacemaker.md how-to/pacemaker.md
+power.md how-to/ups.md
+settings.md reference/settings.md
+uninstall.md how-to/uninstall.md
+upgrade.md how-to/upgrade.md
+ups.md how-to/ups.md
+volumes.md how-to/volumes.md
+web.md how-to/web.md
+END
 cp "$checkout/README.md" "$folder/about.md"
 cp "$checkout/CHANGELOG.md" "$folder/"
 relink "$folder/about.md" '' ''

@@ -43,7 +43,7 @@ tests:
             exp_annotations:
               summary: Node n1 is lost
               description: Node n1 has not been online for 15 minutes. Services run on the other nodes, but the cluster survives fewer failures until it is back. keepone powers it on only if the cluster document says so.
-              runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponenodelost
+              runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponenodelost
 
   # n1 is cut off with an old view, in which it runs the service. The others know that it is blocked.
   # Another cluster is healthy, and a service that an operator stopped is not down.
@@ -82,7 +82,7 @@ tests:
             exp_annotations:
               summary: one is down in cluster garage
               description: one has not run on any node for 2 minutes. A failover takes a few seconds, so keepone is probably waiting for you. `keepone status` on any node says what to do.
-              runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeservicedown
+              runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponeservicedown
 
   # Planned work until minute 90: a node is off, and the service is down. Then it is forgotten.
   - name: maintenance mode
@@ -217,7 +217,7 @@ tests:
             exp_annotations:
               summary: The volume of one is 95% full
               description: When the volume is full, one fails on every node, and a failover does not help. Free space in the container, or grow the volume. It can be grown while the service runs.
-              runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponevolumealmostfull
+              runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponevolumealmostfull
 
   - name: VMs lose their protection, briefly and then for long, with a failover in between
     interval: 1m

@@ -1,4 +1,4 @@
-# Alerts for keepone. docs/monitoring.md explains how to use them, and what to do for each one.
+# Alerts for keepone. docs/how-to/prometheus.md explains how to use them, and docs/reference/alerts.md what to do for each one.
 #
 # Every node exports the whole cluster, so each rule combines what the nodes report. A node that is cut
 # off from the leader has an old view. It does not count, because its keepone_quorum is 0. The label
@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "{{ $labels.service }} is down{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "{{ $labels.service }} has not run on any node for 2 minutes. A failover takes a few seconds, so keepone is probably waiting for you. `keepone status` on any node says what to do."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeservicedown
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponeservicedown
 
       - alert: KeeponeNoQuorum
         expr: |
@@ -34,7 +34,7 @@ groups:
         annotations:
           summary: "keepone has no quorum{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "No leader reaches a majority of the nodes. Running services may be paused or stopped, and none can be started. Power on the missing nodes, or repair the network between the nodes."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponenoquorum
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponenoquorum
 
       - alert: KeeponeUnreachable
         expr: |
@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: "No keepone node responds{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "Prometheus has not reached keepone on any node for 3 minutes. Either all nodes are down, or the network between them and Prometheus has failed. Check whether the front-end responds."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeunreachable
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponeunreachable
 
       - alert: KeeponeVMsDown
         expr: |
@@ -60,7 +60,7 @@ groups:
         annotations:
           summary: "VMs of {{ $labels.host }} are down{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "keepone has not been able to restart {{ $value }} of the VMs within 3 minutes of the loss of their host. `keepone status` on any node names them and says what to do."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponevmsdown
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponevmsdown
 
       - alert: KeeponeBatteryLow
         expr: |
@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: "The battery ran low, and keepone has shut everything down{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "The VMs, the front-end and the nodes are shutting down, are off, or are starting again. The cluster starts by itself when the UPS has mains power and enough charge."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponebatterylow
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponebatterylow
 
       # For problems that no other alert covers, such as a running service that has lost its network.
       - alert: KeeponeCriticalProblem
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "keepone reports a critical problem{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "Services are running, but users may be unable to reach them, or they will stay down after the next failure. `keepone status` on any node names the problem and says what to do."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponecriticalproblem
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponecriticalproblem
 
       - alert: KeeponePowerOffLimit
         expr: |
@@ -107,7 +107,7 @@ groups:
         annotations:
           summary: "keepone has reached its power-off limit{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "keepone has powered off as many nodes as it is permitted to within an hour. The next failover may have to wait for you. Look for a common cause, above all the network between the nodes and Ceph."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponepowerofflimit
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponepowerofflimit
 
       - alert: KeeponeVolumeAlmostFull
         expr: |
@@ -120,7 +120,7 @@ groups:
         annotations:
           summary: "The volume of {{ $labels.service }} is {{ $value | humanizePercentage }} full{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "When the volume is full, {{ $labels.service }} fails on every node, and a failover does not help. Free space in the container, or grow the volume. It can be grown while the service runs."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponevolumealmostfull
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponevolumealmostfull
 
       - alert: KeeponeOnBattery
         expr: |
@@ -133,7 +133,7 @@ groups:
         annotations:
           summary: "{{ $labels.ups }} runs on its battery{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "Check the mains power. keepone shuts the cluster down by itself before the battery is empty. `keepone power status` shows the charge and the time that is left."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeonbattery
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponeonbattery
 
       - alert: KeeponeRollHalted
         expr: |
@@ -144,7 +144,7 @@ groups:
         annotations:
           summary: "A roll has halted{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "The roll waits for an operator, and one node may be out of use. `keepone roll status` shows the cause."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponerollhalted
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponerollhalted
 
       - alert: KeeponeFailover
         expr: |
@@ -154,7 +154,7 @@ groups:
         annotations:
           summary: "{{ $labels.service }} has moved to another node after a failure{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "No immediate action is needed unless another alert fires. Find out why the old node failed: `keepone history` and `keepone explain ID`."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponefailover
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponefailover
 
       # A roll reboots nodes, and keepone may power some off to save the battery. A roll halts if a node stays away.
       - alert: KeeponeNodeLost
@@ -174,7 +174,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} is lost{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "Node {{ $labels.node }} has not been online for 15 minutes. Services run on the other nodes, but the cluster survives fewer failures until it is back. keepone powers it on only if the cluster document says so."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponenodelost
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponenodelost
 
       # keepone leaves planned work and lost hosts out of this metric. The range bridges the gap after a failover.
       - alert: KeeponeVMsUnprotected
@@ -186,7 +186,7 @@ groups:
         annotations:
           summary: "VMs of {{ $labels.service }} are not protected{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "{{ $value }} of the running VMs may stay down if their host fails. `keepone vm list --unprotected` shows the reasons and what to do."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponevmsunprotected
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponevmsunprotected
 
       - alert: KeeponeProtectionUnknown
         expr: |
@@ -203,7 +203,7 @@ groups:
         annotations:
           summary: "The protection of the VMs of {{ $labels.service }} is unknown{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "The front-end is running, but keepone has not been able to check its VMs for 30 minutes. A restart of VMs may fail for the same reason. `keepone vm list` shows the error."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeprotectionunknown
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponeprotectionunknown
 
       # Backups, BMCs, links, certificates, notifications: every problem in status that can wait.
       - alert: KeeponeNeedsAttention
@@ -227,4 +227,4 @@ groups:
         annotations:
           summary: "keepone reports problems that can wait{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
           description: "Services are running, but something has needed attention for an hour, such as a late backup, a BMC or a link. `keepone status` on any node lists the problems and says what to do."
-          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeneedsattention
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/reference/alerts.md#keeponeneedsattention

@@ -156,7 +156,7 @@ func checkNodeFile(sections map[string]section, node NodeFile) {
 // Text returns n as a node file. It contains the settings that operators may want to change.
 func (n NodeFile) Text() string {
 	w := &documentWriter{}
-	w.line("# keepone's settings of this node. /usr/share/doc/keepone/settings.md explains them.")
+	w.line("# keepone's settings of this node. /usr/share/doc/keepone/reference/settings.md explains them.")
 	w.text("name", string(n.Name))
 	w.line("links = %s # one address for each link, the same order on every node", cmp.Or(tomlValue(n.Links), "[]"))
 	// Directories are left out if they have their defaults, because the systemd units and the package need those.

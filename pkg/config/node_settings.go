@@ -148,7 +148,7 @@ func watchdogSettings(w *Watchdog) settingTable {
 				// can report at most a minute.
 				to: &w.Timeout, byDefault: 30 * time.Second, min: 10 * time.Second, max: time.Minute,
 			},
-			about: "The machine resets if keepone-guard is silent for this long. 10 s to 1 minute. Some drivers [need twice as long](fencing.md#watchdog)",
+			about: "The machine resets if keepone-guard is silent for this long. 10 s to 1 minute. Some drivers [need twice as long](fence-devices.md#watchdog-drivers)",
 		},
 	}}
 }

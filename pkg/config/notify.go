@@ -60,7 +60,7 @@ func readNotify(s section) notifyPart {
 func checkNotifyURL(at keyAt, text string) string {
 	scheme, _, hasScheme := strings.Cut(text, "://")
 	if !strings.HasPrefix(text, SealedPrefix) && (!hasScheme || scheme == "") {
-		at.refuse(` must begin with the scheme of a messaging service, such as "ntfy://" or "smtp://": /usr/share/doc/keepone/notifications.md has examples`)
+		at.refuse(` must begin with the scheme of a messaging service, such as "ntfy://" or "smtp://": /usr/share/doc/keepone/how-to/notifications.md has examples`)
 	}
 	return text
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-const referencePage = "../../docs/settings.md"
+const referencePage = "../../docs/reference/settings.md"
 
 // keyReference is a row of the manual.
 type keyReference struct {
@@ -56,7 +56,7 @@ func nodeFileReference() []tableReference { return referenceOf(nodeFileTables(&N
 // sharedTables have the keys of another table.
 var sharedTables = map[string]string{"service.fencing": "fencing", "host.bmc": "node.bmc", "host.fence": "node.fence"}
 
-// TestReferencePage: docs/settings.md has the tables that the settings declare.
+// TestReferencePage: docs/reference/settings.md has the tables that the settings declare.
 // GOLDEN=write writes them.
 func TestReferencePage(t *testing.T) {
 	text, err := os.ReadFile(referencePage)
@@ -74,7 +74,7 @@ func TestReferencePage(t *testing.T) {
 		return
 	}
 	if os.Getenv("GOLDEN") != "write" {
-		t.Fatal("docs/settings.md is out of date: run GOLDEN=write go test ./pkg/config")
+		t.Fatal("docs/reference/settings.md is out of date: run GOLDEN=write go test ./pkg/config")
 	}
 	if err := os.WriteFile(referencePage, []byte(page), 0o644); err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ const (
 	OperationDrain     OperationKind = "drain"     // of the node that runs the service
 )
 
-// excluded lists, for each running operation, the operations that may not begin on the same service. docs/commands.md
+// excluded lists, for each running operation, the operations that may not begin on the same service. docs/reference/commands.md
 // contains the same table with the reasons. A stop, a start, and a failover that an operator requests may
 // begin at any time.
 var excluded = map[OperationKind][]OperationKind{

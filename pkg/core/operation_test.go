@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestExclusionTable: docs/commands.md has the table by which operations exclude each other.
+// TestExclusionTable: docs/reference/commands.md has the table by which operations exclude each other.
 func TestExclusionTable(t *testing.T) {
-	page, err := os.ReadFile("../../docs/commands.md")
+	page, err := os.ReadFile("../../docs/reference/commands.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestExclusionTable(t *testing.T) {
 			}
 		}
 		if row := "\n| `" + string(running) + "` | " + strings.Join(refused, ", ") + " | "; !strings.Contains(string(page), row) {
-			t.Errorf("docs/commands.md has no row that begins with %q", row)
+			t.Errorf("docs/reference/commands.md has no row that begins with %q", row)
 		}
 		if running.progress() == "" {
 			t.Errorf("%s has no text for messages", running)

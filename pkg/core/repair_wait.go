@@ -10,7 +10,7 @@ import (
 // works in the container, and a move can't repair a fault that is on the volume. Only a holder that is online waits: the
 // rules for a lost node, and an operator's requests, come first.
 
-// The longest waits, counted from the failure of the run. docs/troubleshooting.md lists them.
+// The longest waits, counted from the failure of the run. docs/how-to/front-end-down.md lists them.
 const (
 	// workTimeout is enough for an installation, or the upgrade of a large database.
 	workTimeout = 2 * time.Hour

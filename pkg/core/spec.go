@@ -329,7 +329,7 @@ func (s ServiceSpec) WithProbes(warnOnly bool) ServiceSpec {
 // ProbeCause is the reason why a probe fails.
 type ProbeCause string
 
-// The causes. docs/settings.md has the time after which each one restarts the service.
+// The causes. docs/reference/settings.md has the time after which each one restarts the service.
 const (
 	ProbeRefused ProbeCause = "refused" // connection refused
 	ProbeTimeout ProbeCause = "timeout" // no response in time; the service may be healthy

@@ -155,7 +155,7 @@ func (n *nextState) checkWatchdogPolicies(spec Spec) error {
 		}
 		if len(unarmed) > 0 {
 			return fmt.Errorf("the fencing policy of service %q needs watchdogs, and none is armed on %s: add one to each node's file "+
-				"([watchdog], see /usr/share/doc/keepone/fencing.md), "+
+				"([watchdog], see /usr/share/doc/keepone/how-to/fencing.md), "+
 				"and apply this again once `keepone status` shows them: %w", svc.Name, strings.Join(unarmed, ", "), ErrRefused)
 		}
 	}

@@ -25,4 +25,18 @@
 //     a password stays on a new node after a lost connection.
 //   - The switch and the way back of an adoption, which keep two front-ends from running.
 //   - The change of a machine's network, which must undo itself if the machine is cut off.
+//
+// # Detection
+//
+// `keepone init` and `keepone join` read the node's addresses from its network cards, bonds and VLANs, the BMC through `/dev/ipmi0`,
+// and Ceph's settings from `/etc/ceph`. They write the BMC's GUID into the cluster document. A joining node receives Ceph's
+// configuration and key from the cluster. docs/dev/decisions/0036-adopt.md explains why an adoption never leaves two front-ends
+// running. docs/dev/decisions/0045-adopt-zone.md extends that to an HA zone of OpenNebula.
+//
+// The firewall is tested with a real packet to each port. The packet comes from a temporary network namespace, and arrives on the
+// link's interface from the first address of its network that is not the node's own.
+//
+// keepone remembers the monitors that Ceph reports, so a failover works with an incomplete `ceph.conf`. `rbd`, `ceph` and VMs know
+// only the monitors in that file, which is why the status still warns. The check for a firewall across the bridge reads the IPv4 rules
+// that `nft list ruleset` shows.
 package install

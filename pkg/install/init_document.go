@@ -41,7 +41,7 @@ func (p plan) document(sources map[string]string) string {
 		"# To change that copy:\n" +
 		"#   keepone config show --document > cluster.toml     then edit the file\n" +
 		"#   keepone config apply cluster.toml\n" +
-		"# /usr/share/doc/keepone/settings.md explains every key.\n" + sealedNote)
+		"# /usr/share/doc/keepone/reference/settings.md explains every key.\n" + sealedNote)
 	b.WriteString(commented(fmt.Sprintf("cluster = %q\nmanager = %q\npower_on = true\n", p.cluster, core.ManagerKeepone), map[string]string{
 		"cluster": sources["cluster"], "power_on": "once, after keepone has powered off a silent machine",
 	}))

@@ -109,7 +109,7 @@ func TargetsText(w io.Writer, list Targets, style terminal.Style) error {
 		})
 	}
 	if len(list.Targets) == 0 {
-		p.Line("The cluster document has no [[notify]]: /usr/share/doc/keepone/notifications.md has examples.")
+		p.Line("The cluster document has no [[notify]]: /usr/share/doc/keepone/how-to/notifications.md has examples.")
 	} else {
 		p.Table(rows)
 		p.Line("")
@@ -129,7 +129,7 @@ func TargetsText(w io.Writer, list Targets, style terminal.Style) error {
 func TestedText(w io.Writer, tested Tested, style terminal.Style) (failed bool, err error) {
 	p := terminal.Printer{Style: style}
 	if len(tested.Targets) == 0 {
-		p.Line("The cluster document has no [[notify]]: /usr/share/doc/keepone/notifications.md has examples.")
+		p.Line("The cluster document has no [[notify]]: /usr/share/doc/keepone/how-to/notifications.md has examples.")
 	}
 	for _, t := range tested.Targets {
 		if t.Failure == "" {
@@ -159,6 +159,7 @@ var Status = status.Feature{
 var kindTarget = status.Declare(status.Kind{
 	ID: "notify", Title: "Notifications fail", Rank: status.RankMinor,
 	Notified: status.Never, AllowsPlannedWork: true,
+	Help: "Run `keepone notify list`, and see [When a target fails](notifications.md#when-a-target-fails)",
 })
 
 // targetProblems reports targets that have failed for some minutes.

@@ -10,7 +10,7 @@ import (
 )
 
 // This file contains the types that say whether each VM would restart after the loss of its host. Package
-// protection computes them, and docs/vm-rules.md explains them.
+// protection computes them, and docs/reference/vm-protection.md explains them.
 
 // MethodProtection returns the protection of all VMs and hosts: ProtectionRequest → []ProtectionReport.
 const MethodProtection = "opennebula-protection"
@@ -167,71 +167,10 @@ const (
 
 // Reason is one cause of missing protection.
 type Reason struct {
-	Kind   ReasonKind `json:"kind"`   // see [the list](vm-rules.md#why-a-vm-is-not-protected)
+	Kind   ReasonKind `json:"kind"`   // see [the list](vm-protection.md#why-a-vm-is-not-protected)
 	Text   string     `json:"text"`   // for people
 	Advice string     `json:"advice"` // what to do, or empty
 }
-
-// ReasonKind identifies a Reason.
-type ReasonKind string
-
-// The reasons in the VM itself.
-const (
-	ReasonLocalDisks       ReasonKind = "local-disks"
-	ReasonLocalFiles       ReasonKind = "local-files"
-	ReasonNFSLocks         ReasonKind = "nfs-locks"
-	ReasonUnknownPart      ReasonKind = "unknown-part"
-	ReasonNotInspected     ReasonKind = "not-inspected"
-	ReasonDown             ReasonKind = "down"
-	ReasonInvalidAttribute ReasonKind = "invalid-attribute"
-	ReasonPCI              ReasonKind = "pci-device"
-	ReasonHostDevice       ReasonKind = "host-device"
-	ReasonTPM              ReasonKind = "tpm"
-	ReasonUEFI             ReasonKind = "uefi-variables"
-	ReasonDoubtfulCopy     ReasonKind = "doubtful-copy"
-	ReasonOutsideCeph      ReasonKind = "outside-ceph"
-	ReasonSharedDisk       ReasonKind = "shared-disk"
-	ReasonOperator         ReasonKind = "needs-operator"
-	ReasonSuspect          ReasonKind = "suspect"
-	ReasonJustRestarted    ReasonKind = "just-restarted"
-)
-
-// The reasons in the other hosts.
-const (
-	ReasonCapacity     ReasonKind = "no-capacity"
-	ReasonRequirements ReasonKind = "requirements"
-	ReasonNetwork      ReasonKind = "no-network"
-	ReasonTrialFailed  ReasonKind = "trial-failed"
-	ReasonNotTried     ReasonKind = "not-tried"
-	ReasonVMGroup      ReasonKind = "vm-group"
-	ReasonUnmonitored  ReasonKind = "hosts-unmonitored"
-	ReasonNoOtherHost  ReasonKind = "no-other-host"
-)
-
-// The reasons in the VM's host.
-const (
-	ReasonUnknownHost        ReasonKind = "unknown-host"
-	ReasonNotKVM             ReasonKind = "not-kvm"
-	ReasonNoGuard            ReasonKind = "no-guard"
-	ReasonHostLost           ReasonKind = "host-lost"
-	ReasonHostDisabled       ReasonKind = "host-disabled"
-	ReasonNoFenceDevice      ReasonKind = "no-fence-device"
-	ReasonFenceWithheld      ReasonKind = "fence-withheld"
-	ReasonFenceUntested      ReasonKind = "fence-untested"
-	ReasonNotCopied          ReasonKind = "not-copied"
-	ReasonRestartLimit       ReasonKind = "restart-limit"
-	ReasonNoStorageFence     ReasonKind = "no-storage-fence"
-	ReasonStorageFenceBroken ReasonKind = "storage-fence-broken"
-)
-
-// The reasons in the cluster.
-const (
-	ReasonRestartDisabled ReasonKind = "restart-disabled"
-	ReasonMaintenance     ReasonKind = "maintenance"
-	ReasonQuorum          ReasonKind = "quorum"
-	ReasonCeph            ReasonKind = "ceph"
-	ReasonFrontEnd        ReasonKind = "front-end"
-)
 
 // ProtectionCounts contains the number of running VMs for each Protection.
 type ProtectionCounts struct {

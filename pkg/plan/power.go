@@ -282,7 +282,7 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 	case s.configured:
 		p.Line("The leader has not read the UPSes yet.")
 	default:
-		p.Wrap("", "", "No UPS is configured. /usr/share/doc/keepone/ups.md shows how to add [power] to the cluster document.", 0)
+		p.Wrap("", "", "No UPS is configured. /usr/share/doc/keepone/how-to/ups.md shows how to add [power] to the cluster document.", 0)
 	}
 	if len(s.Asleep) > 0 {
 		p.Line("\nPowered off to save the battery: %s.", terminal.Names(s.Asleep, "and"))

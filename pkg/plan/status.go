@@ -36,6 +36,7 @@ func describe(snapshot api.Snapshot, s *status.Status) {
 var KindRoll = status.Declare(status.Kind{
 	ID: "roll", Title: "A roll is unfinished", Rank: status.RankNotice,
 	Notified: status.ByEvents, AllowsPlannedWork: true, Prompt: "The roll waits for you.",
+	Help: "`keepone roll status` shows the step. See [When a roll halts](../how-to/rolls.md#when-a-roll-halts)",
 })
 
 // headline says how far a roll is.

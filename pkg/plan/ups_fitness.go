@@ -23,8 +23,8 @@ const (
 // UPSFindingKind identifies a finding. It is also the ID for `keepone mute`.
 type UPSFindingKind string
 
-func declareUPSKind(id, title string) UPSFindingKind {
-	status.Declare(status.Kind{ID: id, Title: title, Rank: status.RankMinor, AllowsPlannedWork: true})
+func declareUPSKind(id, title, help string) UPSFindingKind {
+	status.Declare(status.Kind{ID: id, Title: title, Help: help, Rank: status.RankMinor, AllowsPlannedWork: true})
 	return UPSFindingKind(id)
 }
 
@@ -32,20 +32,34 @@ func (k UPSFindingKind) kind() *status.Kind { return status.KindOf(string(k)) }
 
 // The kinds of finding.
 var (
-	UPSUnreadable     = declareUPSKind("ups", "A UPS can't be read")
-	UPSUnreachable    = declareUPSKind("ups-unreachable", "A node can't reach a UPS")
-	UPSOnNode         = declareUPSKind("ups-on-node", "upsd runs on a node")
-	UPSNoCommand      = declareUPSKind("ups-command", "A UPS can't be switched off")
-	UPSNoUser         = declareUPSKind("ups-user", "A UPS has no user")
-	UPSLogin          = declareUPSKind("ups-login", "A UPS refuses the login")
-	UPSDelay          = declareUPSKind("ups-delay", "A UPS switches off too early")
-	UPSWeak           = declareUPSKind("ups-charge", "A battery does not charge")
-	UPSOutletsOff     = declareUPSKind("ups-outlets", "The outlets of a UPS are off")
-	UPSForcedShutdown = declareUPSKind("ups-fsd", "A UPS is marked for a forced shutdown")
-	UPSReplaceBattery = declareUPSKind("ups-battery", "A battery must be replaced")
-	UPSNoThreshold    = declareUPSKind("ups-threshold", "A UPS has no threshold for a low battery")
-	UPSUpsmon         = declareUPSKind("ups-upsmon", "upsmon would interfere with a shutdown")
-	UPSUpsmonOnNode   = declareUPSKind("ups-upsmon-on-node", "upsmon runs on a node")
+	UPSUnreadable = declareUPSKind("ups", "A UPS can't be read",
+		"Check `upsc NAME`, and restart the driver if its reading is wrong. keepone would miss a power cut")
+	UPSUnreachable = declareUPSKind("ups-unreachable", "A node can't reach a UPS",
+		"Check routes, firewalls and `LISTEN` in `upsd.conf`, because every node must reach upsd")
+	UPSOnNode = declareUPSKind("ups-on-node", "upsd runs on a node",
+		"Move upsd to a machine outside the cluster")
+	UPSNoCommand = declareUPSKind("ups-command", "A UPS can't be switched off",
+		"Try a driver that supports `shutdown.return`, or power one node on by hand after such an outage")
+	UPSNoUser = declareUPSKind("ups-user", "A UPS has no user",
+		"Add a user. Without one, no node boots if mains power returns before the battery is empty")
+	UPSLogin = declareUPSKind("ups-login", "A UPS refuses the login",
+		"Correct the user in `upsd.users` or in the cluster document")
+	UPSDelay = declareUPSKind("ups-delay", "A UPS switches off too early",
+		"Raise `offdelay` in `ups.conf` to at least 60 seconds, and keep `ondelay` greater")
+	UPSWeak = declareUPSKind("ups-charge", "A battery does not charge",
+		"Check the battery. If the reading is wrong, set `low_below` and `start_above` to 0, and use `low_after`")
+	UPSOutletsOff = declareUPSKind("ups-outlets", "The outlets of a UPS are off",
+		"Switch the outlets on")
+	UPSForcedShutdown = declareUPSKind("ups-fsd", "A UPS is marked for a forced shutdown",
+		"Restart upsd, which clears a stale `FSD` flag")
+	UPSReplaceBattery = declareUPSKind("ups-battery", "A battery must be replaced",
+		"Replace the battery")
+	UPSNoThreshold = declareUPSKind("ups-threshold", "A UPS has no threshold for a low battery",
+		"Set `low_after`, because the UPS reports no charge or runtime")
+	UPSUpsmon = declareUPSKind("ups-upsmon", "upsmon would interfere with a shutdown",
+		"Check `HOSTSYNC`, which keepone can't read. Then mute the problem")
+	UPSUpsmonOnNode = declareUPSKind("ups-upsmon-on-node", "upsmon runs on a node",
+		"Disable upsmon there")
 )
 
 // UPSFinding is something that would go wrong in a power outage.

@@ -1,15 +1,3 @@
-// Package power reads the UPSes, lets nodes sleep on battery, shuts the cluster down, and starts it again.
-//
-// Each daemon runs three loops:
-//
-//   - watchUPSes reads the UPSes (ups.go).
-//   - lead runs on the leader. It records the readings (supply.go), and takes the steps of a sleep (shed.go) or of the
-//     shutdown (steps.go).
-//   - Wake does what a node has to do without a quorum. It keeps the boot record (bootrecord.go), switches this node off
-//     (poweroff.go), and switches the other nodes on (wake.go).
-//
-// To follow a shutdown, read decide in leader.go, the table shutdownSteps in steps.go, its steps in vms.go and shutdown.go,
-// and then poweroff.go.
 package power
 
 import (

@@ -1,15 +1,3 @@
-// Package roll updates or reboots all nodes, one after the other. The leader polls each step and commits its result. A node
-// runs the command and reboots when State shows that it is its turn.
-//
-//	start.go     the request for a roll; forecast.go predicts what happens to the VMs
-//	steps.go     the table of steps
-//	lead.go      one poll of the leader: timeouts, and the next step
-//	checks.go    whether a node may leave; baseline.go compares the cluster with its state before the roll
-//	vms.go    the VMs that can't migrate; handover.go passes on those that the roll can't start again
-//	turn.go      the node's own part; command.go runs the command, and kernel.go notices a new kernel
-//	giveback.go  a service needs the drained node
-//	resume.go    after a halt
-//	stop.go      the end of a roll that an operator has stopped
 package roll
 
 import (

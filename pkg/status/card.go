@@ -49,7 +49,7 @@ type Card struct {
 // Manual refers to a section of the manual.
 type Manual struct {
 	When    string `json:"when"`
-	Page    string `json:"page"` // such as "troubleshooting.md"
+	Page    string `json:"page"` // such as "how-to/recover.md"
 	Section string `json:"section"`
 }
 

@@ -31,7 +31,7 @@ func (b builder) certificateProblems(node Node) []Finding {
 		Title:  Its("certificate %s", text),
 		Effect: "The node continues to work after that",
 		Steps: []string{"renew it on a quiet day: drain " + node.Name + ", then let it join again. " +
-			"The steps are in /usr/share/doc/keepone/nodes.md, Certificates"},
+			"The steps are in /usr/share/doc/keepone/how-to/repair-a-node.md, Certificates"},
 	}}
 }
 

@@ -7,7 +7,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-var kindClock = Declare(Kind{ID: "clock", Title: "A clock is behind", Rank: RankAtRisk, AllowsPlannedWork: true})
+var kindClock = Declare(Kind{
+	ID: "clock", Title: "A clock is behind", Rank: RankAtRisk, AllowsPlannedWork: true,
+	Help: "Set the time with `timedatectl`, and check the node's NTP servers and its clock battery",
+})
 
 const (
 	// clockTolerance is more than the clocks of a healthy cluster differ.

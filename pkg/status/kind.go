@@ -2,6 +2,8 @@ package status
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +19,8 @@ type Kind struct {
 	ID    string
 	Title string // of its notifications
 	Rank  Rank   // unless a finding has its own
+	// Help says what to do in general, for docs/reference/problems.md. It is Markdown. Each finding has the steps for its case.
+	Help string
 	// Prompt is the sentence of the Summary while a pressing card of this kind comes first, and is not critical.
 	Prompt string
 
@@ -66,6 +70,14 @@ func Declare(k Kind) *Kind {
 	declared[k.ID] = &k
 	return &k
 }
+
+// Kinds returns the kinds of this program, sorted by their IDs.
+func Kinds() []*Kind {
+	return slices.SortedFunc(maps.Values(declared), func(a, b *Kind) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// Severity returns the severity of a finding that has no rank of its own.
+func (k *Kind) Severity() core.Severity { return k.Rank.severity() }
 
 // KindOf returns the kind of a card's ID. The kind of a newer version has only its ID.
 func KindOf(cardID string) *Kind {

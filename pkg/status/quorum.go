@@ -77,7 +77,7 @@ func (b builder) wordQuorum(c *Card, s Status) {
 	if needed := m.needed - len(m.noDaemon); needed > 0 {
 		c.Steps = append(c.Steps, "If they are off, "+powerOnText(m.silent, needed)+b.powerOnExample(m.silent),
 			"If they are on, check their status: they may still be working without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
-		c.Manual = &Manual{When: "Only if they are permanently lost", Page: "troubleshooting.md", Section: "Quorum lost permanently"}
+		c.Manual = &Manual{When: "Only if they are permanently lost", Page: "how-to/recover.md", Section: "Quorum lost permanently"}
 	}
 }
 

@@ -27,7 +27,7 @@ var forLUN = requests.Caller{Name: "another node", Access: rpc.AccessChange}
 func (s *Server) needsSnapshots(service core.ServiceName, what string) error {
 	state := s.Cluster.State()
 	if spec := state.Spec.Service(service); spec != nil && !spec.Volume.HasSnapshots() {
-		return rpc.Refuse("%s needs Ceph or a thin volume, and %s is on a LUN without `thin = true`: see /usr/share/doc/keepone/luns.md, Plain or thin", what, service)
+		return rpc.Refuse("%s needs Ceph or a thin volume, and %s is on a LUN without `thin = true`: see /usr/share/doc/keepone/how-to/luns.md, Plain or thin", what, service)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// Exit codes of the operator's program (docs/commands.md).
+// Exit codes of the operator's program (docs/reference/commands.md).
 const (
 	ExitDone    = 0
 	ExitRefused = 3 // the command certainly did nothing

@@ -10,7 +10,7 @@ import (
 )
 
 // This file lists every reason for which a deadline or a check does not apply, or for which the operator helps without
-// the advice of the status. Each one is a limit in the table "When recovery waits" of docs/safety.md.
+// the advice of the status. Each one is a limit in the table "When recovery waits" of docs/explanation/guarantees.md.
 
 // The first column of that table.
 const (
@@ -18,14 +18,14 @@ const (
 	limitPlan        = "A roll or a power outage is in progress"
 	limitQuorum      = "There is no quorum"
 	limitProof       = "No proof is possible"
-	limitGate        = "keepone [spares a silent machine](#when-keepone-does-not-power-a-node-off)"
+	limitGate        = "keepone [spares a silent machine](fencing.md#when-keepone-does-not-power-a-node-off)"
 	limitTarget      = "No healthy machine can take over"
 	limitCeph        = "Ceph is slow or unavailable"
 	limitFault       = "Another part is faulty too, such as a link, a daemon or libvirt"
 	limitLock        = "A foreign client has the volume's lock"
 	limitDamaged     = "The service or the VM fails wherever it starts"
-	limitRestarts    = "A VM was [restarted five times](vm-rules.md#limit-of-restarts) within an hour"
-	limitSuspect     = "A VM [may have caused a failure](vm-rules.md#vms-that-may-cause-a-failure)"
+	limitRestarts    = "A VM was [restarted five times](../reference/vm-rules.md#limit-of-restarts) within an hour"
+	limitSuspect     = "A VM [may have caused a failure](vm-recovery.md#vms-that-may-cause-a-failure)"
 	limitFrontEnd    = "VMs wait for the front-end"
 	limitRollback    = "The volume is rolled back, or a VM is unconfirmed since"
 	limitInterrupted = "A failover has interrupted an operation of OpenNebula"

@@ -124,7 +124,7 @@ func (cl *client) barred() bool {
 }
 
 // holderToFence returns a holder that is on and has not vacated, if the target gives no storage proof. Otherwise it
-// returns nil. docs/luns.md tells the operator to fence that node.
+// returns nil. docs/how-to/luns.md tells the operator to fence that node.
 func (w *World) holderToFence(i int) *node {
 	g := w.raft.newest().Services[service(i)].Grant
 	if !w.shape.NoAbort || g == nil || g.Phase != core.PhaseContained || !w.names[g.Node].alive() {

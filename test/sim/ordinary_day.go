@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// On an ordinary day no machine fails. Each disturbance stays within the table in docs/safety.md, so keepone must not power
+// On an ordinary day no machine fails. Each disturbance stays within the table in docs/explanation/fencing.md, so keepone must not power
 // off, cut off or destroy anything (I10).
 
 const (

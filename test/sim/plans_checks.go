@@ -67,7 +67,7 @@ func (w *World) checkDarkness() {
 	w.checks.stalls("the mains have been back for %s, and the front-end is down: %s", bound, w.unsettled())
 }
 
-// upsWait returns how long docs/dev/design.md lets a start wait for the UPS as it is now.
+// upsWait returns how long pkg/power/doc.go lets a start wait for the UPS as it is now.
 func (w *World) upsWait() time.Duration {
 	u, order := w.plant.ups, w.order()
 	hasBooted := order != nil && slices.ContainsFunc(w.nodes, func(n *node) bool {
@@ -84,7 +84,7 @@ func (w *World) upsWait() time.Duration {
 	return silentUPSWait
 }
 
-// shedVMsMayWait reports whether docs/dev/design.md lets the VMs that were shed on battery wait for the UPS as it is now.
+// shedVMsMayWait reports whether pkg/power/doc.go lets the VMs that were shed on battery wait for the UPS as it is now.
 func (w *World) shedVMsMayWait() bool {
 	u := w.plant.ups
 	wait := silentUPSWait
@@ -320,7 +320,7 @@ func (w *World) bootByHand(n *node) {
 	}
 }
 
-// cycleByHand is an operator who starts a node that has only outlets, as docs/dev/design.md describes: by `keepone power on`, or
+// cycleByHand is an operator who starts a node that has only outlets, as pkg/power/doc.go describes: by `keepone power on`, or
 // by its power button if each node that runs has missed the shutdown.
 func (w *World) cycleByHand(off *node) {
 	for _, n := range w.nodes {

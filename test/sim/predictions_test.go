@@ -7,7 +7,7 @@ import (
 )
 
 func TestEachExcuseIsALimitInTheManual(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/safety.md")
+	manual, err := os.ReadFile("../../docs/explanation/guarantees.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -210,7 +210,7 @@ func (w *World) awaitsAnotherSpoiltService(i int) bool {
 
 // outdated reports whether a service is contained under a grant that is older than its image. That
 // happens after a recovery from a log without the newest grants. No storage proof can end such a
-// grant, and docs/troubleshooting.md says to reboot the holder. An image that is one epoch ahead is
+// grant, and docs/how-to/recover.md says to reboot the holder. An image that is one epoch ahead is
 // normal: the order to cut off the holder has written that epoch. A LUN also shows whether a holder had that epoch.
 func (w *World) outdated(i int) bool {
 	g := w.raft.newest().Services[service(i)].Grant

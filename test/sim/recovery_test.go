@@ -82,7 +82,7 @@ func TestServiceWithALongStartLimitLeavesABadNode(t *testing.T) {
 	}
 }
 
-// The standalone hosts are on the UPS too. As ups.md asks, the firmware of one node boots.
+// The standalone hosts are on the UPS too. As how-to/ups.md asks, the firmware of one node boots.
 func TestStandaloneHostsArePoweredOnAfterAnOutage(t *testing.T) {
 	p := play(t, "plans\nguests 1\nhosts 8\nhosts-on-ups\nprefer one n2\nat 20s battery-low for 120s\nrun 15m")
 	p.wantServed()

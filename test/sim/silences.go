@@ -10,7 +10,7 @@ import (
 
 // This file records when each machine was really silent, and derives from that how long the manual lets keepone wait for it.
 
-// The waits in the table "Ordinary disturbances" of docs/safety.md. They are not taken from the product.
+// The waits in the table "Ordinary disturbances" of docs/explanation/fencing.md. They are not taken from the product.
 const (
 	ordinaryWait     = time.Minute
 	networkFaultWait = 5 * time.Minute

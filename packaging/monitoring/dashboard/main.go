@@ -37,7 +37,7 @@ func render() ([]byte, error) {
 		"refresh": "30s", "time": object{"from": "now-6h", "to": "now"},
 		"links": []object{{
 			"title": "What to do", "type": "link", "icon": "doc", "tooltip": "What to do for each alert", "tags": []string{},
-			"url":        "https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md",
+			"url":        "https://github.com/keepone-ha/keepone/blob/main/docs/how-to/prometheus.md",
 			"asDropdown": false, "targetBlank": true, "includeVars": false, "keepTime": false,
 		}},
 		"templating": object{"list": []object{

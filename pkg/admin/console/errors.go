@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/whatif"
 )
 
-// The exit codes of every command. docs/commands.md lists them.
+// The exit codes of every command. docs/reference/commands.md lists them.
 const (
 	ExitDone     = 0
 	ExitFailed   = 1 // tried, and certainly not completed

@@ -1,7 +1,3 @@
-// Package fence makes one attempt to fence one boot of a node. It runs the fence methods in parallel, as
-// described in docs/dev/safety.md, and reports each proof at once. The methods are a power-off through the BMC, and a
-// storage cut-off for each target. The daemon and the fence agent both use this package. It does not decide which
-// node to fence, and a timeout or silence is never a proof (I3).
 package fence
 
 import (

@@ -98,7 +98,7 @@ func refuseMachine(f Front) []string {
 	switch {
 	case f.Init != "systemd" || f.Systemd == 0:
 		p.refuse("%s does not run systemd, which is needed to stop and start the front-end: install a container and move the front-end as described in "+
-			"adoption.md, \"Import an LXC container\"", f.Host)
+			"how-to/adopt.md, \"Import an LXC container\"", f.Host)
 	case f.Systemd < minSystemd:
 		p.refuse("%s has systemd %d, which does not run in a container on a node with cgroup v2: upgrade its release first (systemd %d or later)", f.Host, f.Systemd, minSystemd)
 	}

@@ -1,11 +1,3 @@
-// Package assess reports what keepone could do for a cloud in which it is not installed. It only reads, unless it is asked
-// for trial starts.
-//
-//	assess.go  the steps, and the verdict
-//	report.go  the result, which is also the JSON output
-//	hosts.go   what each KVM host shows about itself
-//	ceph.go    whether Ceph survives the loss of each host
-//	text.go    the result for people
 package assess
 
 import (

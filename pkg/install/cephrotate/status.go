@@ -95,6 +95,12 @@ func finishAdvice(snapshot api.Snapshot, r Rotation) string {
 
 // The kinds of this feature's problems.
 var (
-	kindUser     = status.Declare(status.Kind{ID: "ceph-user", Title: "A node can't switch to the new Ceph key", Rank: status.RankAtRisk})
-	kindRotation = status.Declare(status.Kind{ID: "ceph-key-rotation", Title: "A rotation of the Ceph key is unfinished", Rank: status.RankNotice})
+	kindUser = status.Declare(status.Kind{
+		ID: "ceph-user", Title: "A node can't switch to the new Ceph key", Rank: status.RankAtRisk,
+		Help: "Correct the cause that the status names. The node then switches by itself",
+	})
+	kindRotation = status.Declare(status.Kind{
+		ID: "ceph-key-rotation", Title: "A rotation of the Ceph key is unfinished", Rank: status.RankNotice,
+		Help: "Run `keepone ceph rotate-key`, which shows the [next step](../how-to/rotate-ceph-key.md)",
+	})
 )

@@ -1,7 +1,3 @@
-// Package leave turns the container of a service into a plain container of LXC on this node.
-//
-// I1: the container can't start before the volume is retired, because it has no config until then, and a volume is retired for
-// only one copy. I8: the copy is used only if the service has not run since the copy began.
 package leave
 
 import (
@@ -86,7 +82,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 		return fmt.Errorf("%w: the container runs in %s, but OpenNebula does not respond: %w. `%s` opens a shell in it", console.ErrFailed, d.dir, err, d.lxcLine("lxc-attach"))
 	}
 	c.Printf("Done: %s is a plain LXC container on %s, and keepone can't start its volume again. Nothing restarts it or the VMs if a machine fails.\n\n"+
-		"`%s` opens a shell in it. To remove the rest of keepone, see /usr/share/doc/keepone/uninstall.md.\n",
+		"`%s` opens a shell in it. To remove the rest of keepone, see /usr/share/doc/keepone/how-to/uninstall.md.\n",
 		o.Service, snapshot.Facts.Self, d.lxcLine("lxc-attach"))
 	if o.Path != DefaultPath {
 		c.Notice("At boot, LXC starts only the containers in its lxc.lxcpath. Set that to %s in /etc/lxc/lxc.conf.", o.Path)

@@ -17,7 +17,7 @@ import (
 
 const (
 	watchdogTimeout = 30 * time.Second
-	watchdogManual  = "\"Watchdog\" in /usr/share/doc/keepone/fencing.md explains it."
+	watchdogManual  = "\"Watchdog\" in /usr/share/doc/keepone/how-to/fencing.md explains it."
 	softdog         = "Software Watchdog" // a kernel timer; its module has to be loaded at boot
 )
 

@@ -284,7 +284,7 @@ func unfinishedStep(plan helper.Plan, last helper.Step) string {
 	case last == helper.StepRollback || last == helper.StepRollingBack:
 		return "its volume is only partly rolled back, and the next start continues the rollback: " + plan.Volume.LookAt()
 	case last == helper.StepMapped:
-		return "the check of its file system, or the mount, did not finish: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)"
+		return "the check of its file system, or the mount, did not finish: raise start_limit, or check it by hand (/usr/share/doc/keepone/how-to/volumes.md, Repair the file system)"
 	}
 	return "its volume could not be mapped: " + plan.Volume.Hangs()
 }

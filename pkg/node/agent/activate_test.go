@@ -261,7 +261,7 @@ func TestHangsWhileStarting(t *testing.T) {
 	for n, want := range []string{
 		"its volume could not be mapped: Ceph hangs, or is very slow; check `ceph status`",
 		"its volume could not be mapped: Ceph hangs, or is very slow; check `ceph status`",
-		"the check of its file system, or the mount, did not finish: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)",
+		"the check of its file system, or the mount, did not finish: raise start_limit, or check it by hand (/usr/share/doc/keepone/how-to/volumes.md, Repair the file system)",
 		"its container did not start: see /run/keepone/services/one/lxc.log",
 	} {
 		bubble(t, func(t *testing.T) {

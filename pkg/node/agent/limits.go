@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The timeouts for a service that fails its probes. docs/settings.md lists them.
+// The timeouts for a service that fails its probes. docs/reference/settings.md lists them.
 const (
 	// noResponseTimeout is the timeout for a service that accepts connections and does not respond. oned pauses
 	// during the upload of an image, and while its database is copied.

@@ -1,6 +1,3 @@
-// Package faststart provides the files that make OpenNebula respond sooner after the start of its container. They
-// are a unit, drop-ins, and scripts. No file of OpenNebula is changed, so they also apply after its upgrade,
-// and they have no effect before it is installed.
 package faststart
 
 import (

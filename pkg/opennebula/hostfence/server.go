@@ -1,5 +1,3 @@
-// Package hostfence fences the hosts of a front-end, after it has checked that they are lost. It also serves the socket of
-// OpenNebula's host hook, and manages the guards of standalone hosts.
 package hostfence
 
 import (

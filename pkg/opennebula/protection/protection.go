@@ -1,16 +1,3 @@
-// Package protection works out whether each VM would restart if its host were lost now. Package restart says where
-// each VM would go. This package adds whether the host could be fenced, and whether the front-end would survive.
-//
-//	protection.go  the protection of each VM, and the summary; does no I/O
-//	host.go        what the loss of one host would mean; does no I/O
-//	inspect.go     reads the hosts; domains.go reads the VMs on one of them
-//	trials.go      which trial starts are needed, and what a missing one means; does no I/O
-//	monitors.go    whether a disk could reach Ceph without its host; does no I/O
-//	links.go       which networks each host lacks; does no I/O
-//	identity.go    checks that a host is the machine that its name suggests
-//	store.go       the commands that store an inspection for the restart; does no I/O
-//	notice.go      decides when VMs are reported; does no I/O
-//	monitor.go     reads OpenNebula regularly and on request, and commits the events
 package protection
 
 import (

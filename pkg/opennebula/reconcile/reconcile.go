@@ -1,12 +1,3 @@
-// Package reconcile finds what the loss of an OpenNebula front-end or of a host has left in OpenNebula,
-// and the command that repairs each. It is the policy of a repair by an operator, on top of the table of states in
-// package vmstate, and does no I/O.
-//
-// OpenNebula forgets two things when oned ends: the host hook that it was running, and each operation
-// that a driver was carrying out. The VMs of the host then stay down, and the operation never ends.
-//
-// A VM may start on another host only if its host is proven off (I3). That OpenNebula or keepone does
-// not hear the host is no proof.
 package reconcile
 
 import (

@@ -1,4 +1,3 @@
-// Package repair reads a front-end after a failure or a rollback, and runs the commands that package reconcile finds.
 package repair
 
 import (

@@ -1,37 +1,3 @@
-// Package restart starts the virtual machines of a lost host on other hosts. It runs on the node that holds
-// the front-end, and works in passes. Each pass reads keepone's State and OpenNebula again, so the next holder
-// continues where this one has ended.
-//
-// A pass builds one list of the VMs that should run, and package decide turns that list into commands. This package reads,
-// stores and sends.
-//
-//	restart.go      the loop
-//	parts.go        what it works with
-//	pass.go         one pass: read, decide, store, send
-//	wanted.go       the list of the VMs that should run
-//	forecast.go     the same decisions for `keepone what-if` and `keepone vm list`
-//	unmanaged.go    and for `keepone assess`
-//	migration*.go   the same placement for a drain
-//	prepare.go      queries the hosts and cuts off the lost clients while the front-end starts
-//
-// The workers of a Restarter are in these files:
-//
-//	cloudReader       inventory.go, selection.go, rules.go
-//	hypervisors       hypervisors.go
-//	crashWatcher      crash_watch.go
-//	hostKeeper        hosts.go, cordon.go, host_logins.go, agent_mark.go
-//	fenceRequester    silent.go, storagefence.go, gain.go
-//	connections       logins.go
-//	recorder          loss.go, update.go, stopped.go, crashed.go, order.go, suspects.go, results.go
-//	sender            commands.go, report.go, cutoff.go, files.go, incoming.go, old_writers.go
-//	lateStartWatcher  late_start.go
-//
-// To find out why a VM was not restarted, read mayAct in parts.go, package hoststate, and decide/states.go, in that order. If
-// its host was never proven off, read silent.go and storagefence.go.
-//
-// A VM starts on another host only if no host reports it, and its own host is proven off as a whole, is cut off from all the
-// VM's disks, or confirms that nothing there writes for the VM (I3). vmstate.UncutWrites decides for which VMs Ceph's blocklist
-// is enough. Every other start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second copy.
 package restart
 
 import (

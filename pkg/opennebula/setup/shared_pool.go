@@ -79,7 +79,7 @@ func checkOwnPool(spec core.ServiceSpec, pools []string, unchecked error) api.Ch
 	switch {
 	case slices.Contains(pools, spec.Volume.Pool):
 		check.Text = fmt.Sprintf("a datastore of OpenNebula uses the pool %s too, so every hypervisor's key can read and change the volume, "+
-			"and thereby become root on the nodes. Move the volume to a pool of its own: see /usr/share/doc/keepone/ceph.md, "+
+			"and thereby become root on the nodes. Move the volume to a pool of its own: see /usr/share/doc/keepone/how-to/ceph.md, "+
 			"Move the volume to its own pool", spec.Volume.Pool)
 	case unchecked != nil:
 		check.OK = true

@@ -18,7 +18,7 @@ func errNotCurrent() error {
 func MayClaim(spec core.Spec, ask pacemaker.Claim) error {
 	switch {
 	case spec.Manager != core.ManagerPacemaker:
-		return rpc.Refuse(`the cluster document has manager = %q, so keepone starts the services itself and Pacemaker can't: see /usr/share/doc/keepone/pacemaker.md to change it`, spec.Manager)
+		return rpc.Refuse(`the cluster document has manager = %q, so keepone starts the services itself and Pacemaker can't: see /usr/share/doc/keepone/how-to/pacemaker.md to change it`, spec.Manager)
 	case spec.Service(ask.Service) == nil:
 		return rpc.Refuse("the cluster document has no service %q", ask.Service)
 	case ask.Stage != core.StageRunning && ask.Stage != core.StagePromoted:

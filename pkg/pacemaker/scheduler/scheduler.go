@@ -1,12 +1,3 @@
-// Package scheduler asks Pacemaker's own scheduler what it would do. It runs crm_simulate on copies of the CIB, and so
-// contains none of Pacemaker's rules. It finds the cause of an outcome by experiment too: it removes settings from the
-// copy until the outcome changes.
-//
-//	scheduler.go  one question to the scheduler, and its outcome
-//	cause.go      the settings that prevent an outcome
-//	forecast.go   the loss of each node
-//	request.go    an operator's request
-//	check.go      whether a configuration recovers from failures
 package scheduler
 
 import (

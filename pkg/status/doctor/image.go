@@ -79,7 +79,7 @@ func addressProblem(client string, links []netip.Addr) string {
 		return ""
 	}
 	return fmt.Sprintf("Ceph sees this node at %s, which is not one of its links, so its storage clients could not be cut off: add that address as a link "+
-		"(/usr/share/doc/keepone/nodes.md, \"Add a link\"), or route the traffic to Ceph over a link", at.IP)
+		"(/usr/share/doc/keepone/how-to/repair-a-node.md, \"Add a link\"), or route the traffic to Ceph over a link", at.IP)
 }
 
 // manySnapshots returns the number of the image's snapshots if more are a risk, and 0 otherwise.

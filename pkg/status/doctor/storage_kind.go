@@ -28,7 +28,7 @@ func describeImage(ready core.Ready) string {
 		return text
 	}
 	return text + "; if an operator put this node on Ceph's blocklist for a limited time, remove that entry yourself " +
-		"(/usr/share/doc/keepone/ceph.md, Ceph maintenance)"
+		"(/usr/share/doc/keepone/how-to/ceph.md, Ceph maintenance)"
 }
 
 // lunProblem returns what the helper process has found in the LUN's header and reservations.

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/status"
 )
 
-// Names and labels are a public interface. The help strings are also the table in docs/commands.md.
+// Names and labels are a public interface. The help strings are also the table in docs/reference/metrics.md.
 var (
 	descBuild       = describe("build_info", "Version of keepone on this node. Always 1.", "version", "commit")
 	descTolerance   = describe("tolerance", "1 for the current answer to whether the cluster can lose any one machine: yes, no or unknown.", "answer")

@@ -1,4 +1,3 @@
-// Package metrics serves the cluster's status to Prometheus. docs/commands.md explains each metric.
 package metrics
 
 import (

@@ -19,14 +19,14 @@ func TestReleasedMetrics(t *testing.T) {
 // TestCommandsPageHasEveryMetric: the table that cmd/keepone generates from the source lists each metric
 // of the real collector.
 func TestCommandsPageHasEveryMetric(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/commands.md")
+	page, err := os.ReadFile("../../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, line := range metricLines() {
 		name, labels, _ := strings.Cut(line, " ")
 		if want := "`" + name + strings.TrimSuffix(labels, "{}") + "`"; !strings.Contains(string(page), want) {
-			t.Errorf("docs/commands.md does not list %s", want)
+			t.Errorf("docs/reference/metrics.md does not list %s", want)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (u *Unit) CheckReplaceable(ctx context.Context) error {
 	switch {
 	case h == nil:
 	case h.Making == "":
-		return u.fail(fault.CodeImageExists, "has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/luns.md, When keepone refuses a LUN")
+		return u.fail(fault.CodeImageExists, "has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/how-to/luns.md, When keepone refuses a LUN")
 	case storage.IsLeft(h.Adoption):
 		return u.fail(fault.CodeImageExists, "has a retired volume. %s", u.eraseAdvice())
 	case h.Started > 0: // I8: it has the only copy of what changed between the switch and the undo

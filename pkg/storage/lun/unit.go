@@ -1,6 +1,3 @@
-// Package lun drives a volume on an iSCSI, Fibre Channel or SAS LUN: its paths, its persistent reservations, its
-// first block, and the device over it. Package takeover defines the steps of a takeover. Calls can hang in the
-// kernel, so only helper processes make them.
 package lun
 
 import (
@@ -199,7 +196,7 @@ func (u *Unit) Register(_ context.Context, key takeover.Key) error {
 		}
 	}
 	if err != nil && can {
-		return fmt.Errorf("%w. Check that the target can store reservations: see /usr/share/doc/keepone/luns.md, Target requirements", err)
+		return fmt.Errorf("%w. Check that the target can store reservations: see /usr/share/doc/keepone/how-to/luns.md, Target requirements", err)
 	}
 	return err
 }

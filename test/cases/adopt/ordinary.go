@@ -110,17 +110,17 @@ printf '#!/bin/sh\n' >/usr/local/bin/onedb
 chmod 755 /usr/local/bin/onedb
 cp /usr/local/bin/onedb /usr/local/bin/onecfg`
 
-// upgradeByManual upgrades packages with the script of docs/upgrade-opennebula.md. It asks nothing, and keeps a
+// upgradeByManual upgrades packages with the script of docs/how-to/upgrade-opennebula.md. It asks nothing, and keeps a
 // configuration file that was changed.
 func upgradeByManual(ctx context.Context, s *adoptSite) error {
-	manual, err := harness.ReadFromCheckout("docs/upgrade-opennebula.md")
+	manual, err := harness.ReadFromCheckout("docs/how-to/upgrade-opennebula.md")
 	if err != nil {
 		return fmt.Errorf("read manual: %w", err)
 	}
 	_, steps, _ := strings.Cut(string(manual), "```\napt-get update")
 	steps, _, found := strings.Cut(steps, "```")
 	if !found {
-		return errors.New("docs/upgrade-opennebula.md has no script for an upgrade")
+		return errors.New("docs/how-to/upgrade-opennebula.md has no script for an upgrade")
 	}
 	inside := []string{"lxc-attach", "-P", "/var/lib/keepone/volumes", "-n", "one", "--", "sh", "-c"}
 	for _, script := range []string{newPackage, "apt-get update" + steps} {

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// replacedHost follows "Replace a dead node" of docs/nodes.md. The new machine has another SSH host key, and both the front-end and
+// replacedHost follows "Replace a dead node" of docs/how-to/repair-a-node.md. The new machine has another SSH host key, and both the front-end and
 // a peer know the old one.
 func replacedHost(ctx context.Context, s *cloud.Estate) error {
 	nodes, err := s.Bystanders(ctx)

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// The cases of this file follow the procedures in docs/troubleshooting.md and docs/backups.md, with a VM on each node.
+// The cases of this file follow the procedures in docs/how-to/recover.md and docs/how-to/backups.md, with a VM on each node.
 
 // disaster builds the steps of a procedure.
 type disaster struct {

@@ -12,7 +12,7 @@ import (
 )
 
 // underPacemaker hands the running service to Pacemaker, with Debian's packages and units, by the
-// steps in docs/pacemaker.md. Then the holder loses its power. Another node takes the service, and
+// steps in docs/how-to/pacemaker.md. Then the holder loses its power. Another node takes the service, and
 // the lost node returns without taking it.
 func underPacemaker(ctx context.Context, c *harness.Cluster) error {
 	m := &pcmk.Managed{Cluster: c, Style: pcmk.StylePromotable}

@@ -291,7 +291,7 @@ func (s *san) targetCut(keeps bool) func() error {
 	}
 }
 
-// backUpAndRestore erases the volume as docs/luns.md says.
+// backUpAndRestore erases the volume as docs/how-to/luns.md says.
 func (s *san) backUpAndRestore() error {
 	n, _, err := s.Holder(s.Ctx, s.AnyUp())
 	if err != nil {

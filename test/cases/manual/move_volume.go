@@ -22,10 +22,10 @@ func formInVMPool(ctx context.Context, l *lab.Lab, edits ...harness.Edit) (*harn
 	})...)
 }
 
-// moveVolume follows docs/ceph.md. Afterwards the volume has its data and its snapshot, another node can run the service,
+// moveVolume follows docs/how-to/ceph.md. Afterwards the volume has its data and its snapshot, another node can run the service,
 // and the key of the VMs' pool can't open the image.
 func moveVolume(ctx context.Context, c *harness.Cluster) error {
-	commands, err := commandsBelow("docs/ceph.md", "## Move the volume to its own pool")
+	commands, err := commandsBelow("docs/how-to/ceph.md", "## Move the volume to its own pool")
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	tutorialPage = "docs/tutorial.md"
+	tutorialPage = "docs/tutorial/first-failover.md"
 	// rewriteVariable is set to "write" by test/manual.sh. An output that differs from the page is then
 	// no failure.
 	rewriteVariable = "KEEPONE_MANUAL"
@@ -32,7 +32,7 @@ type tutorial struct {
 	backups          string // the answer about their destination; empty: the proposal
 }
 
-// followTutorial runs the commands of docs/tutorial.md and compares their output with the page. It
+// followTutorial runs the commands of docs/tutorial/first-failover.md and compares their output with the page. It
 // saves the page with the new output, and the screenshots, as results of the case.
 func followTutorial(ctx context.Context, l *lab.Lab) error {
 	page, err := harness.ReadFromCheckout(tutorialPage)
@@ -41,7 +41,7 @@ func followTutorial(ctx context.Context, l *lab.Lab) error {
 	}
 	parts, err := parsePage(string(page))
 	if err != nil {
-		return fmt.Errorf("docs/tutorial.md: %w", err)
+		return fmt.Errorf("docs/tutorial/first-failover.md: %w", err)
 	}
 	t := &tutorial{Cluster: &harness.Cluster{Lab: l, Address: lab.ServiceAddress(1)}, backups: "none"}
 	if err := prepareTutorial(ctx, t.Cluster); err != nil {
@@ -61,7 +61,7 @@ func followTutorial(ctx context.Context, l *lab.Lab) error {
 	if err := os.MkdirAll(results, 0o755); err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(results, "tutorial.md"), []byte(renderPage(played)), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(results, "tutorial.txt"), []byte(renderPage(played)), 0o644); err != nil {
 		return err
 	}
 	if os.Getenv(rewriteVariable) == "write" {
@@ -78,7 +78,7 @@ func comparePages(page, played []pagePart) error {
 		}
 	}
 	if len(differences) > 0 {
-		return fmt.Errorf("docs/tutorial.md is out of date, run `make manual`: %w", errors.Join(differences...))
+		return fmt.Errorf("docs/tutorial/first-failover.md is out of date, run `make manual`: %w", errors.Join(differences...))
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func (t *tutorial) play(ctx context.Context, parts []pagePart) ([]pagePart, erro
 			err = t.runDirective(ctx, part.directive[0], part.directive[1:])
 		}
 		if err != nil {
-			return nil, fmt.Errorf("docs/tutorial.md:%d: %w", part.line, err)
+			return nil, fmt.Errorf("docs/tutorial/first-failover.md:%d: %w", part.line, err)
 		}
 		played = append(played, part)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // managerChanged hands a running service from keepone to Pacemaker and back, by the steps in
-// docs/pacemaker.md. The container is not interrupted, and each manager can move it afterwards.
+// docs/how-to/pacemaker.md. The container is not interrupted, and each manager can move it afterwards.
 func managerChanged(ctx context.Context, l *lab.Lab, style string) error {
 	c, err := harness.Form(ctx, l)
 	if err != nil {

@@ -281,7 +281,7 @@ func GiveCeph(ctx context.Context, c *harness.Cluster, n *lab.Node) error {
 }
 
 // watched adds the watchdog to the node's file, and loads its module as described in
-// docs/fencing.md.
+// docs/how-to/fencing.md.
 func watched(ctx context.Context, n *lab.Node) error {
 	_, err := harness.Sh(ctx, n, `printf '\n[watchdog]\ndevice = "/dev/watchdog0"\ntimeout = "`+WatchdogTimeout.String()+`"\n' >>`+harness.NodeFile+`
 		mkdir -p /etc/systemd/system/keepone-guard.service.d
