@@ -41,33 +41,3 @@ func maintenanceCommand(c *console.Console) *cobra.Command {
 	}
 	return commandGroup("maintenance", "Suspend failover, moves and fencing for a limited time", "keepone maintenance on --for 2h", on, off)
 }
-
-func upgradeCommand(c *console.Console) *cobra.Command {
-	finalize := &cobra.Command{
-		Use:   "finalize",
-		Short: "Enable the new version's features on the whole cluster",
-		Long: "Run it once every node runs the new version of keepone. Until then the features that need it stay disabled, and each " +
-			"node can be downgraded. Afterwards, nodes with an older version are rejected.\n\n" +
-			"The command is refused while a node runs an older version or does not respond.",
-		Example: "keepone upgrade finalize",
-	}
-	finalize.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := c.Confirm(cmd.Context(), "After this, no node can be downgraded to an older version."); err != nil {
-			return err
-		}
-		var done api.Finalized
-		if err := c.CallAndFollow(cmd.Context(), api.MethodFinalize, struct{}{}, &done); err != nil {
-			return err
-		}
-		if done.Same {
-			c.Printf("The cluster already uses all features of %s.\n", done.Version)
-			return nil
-		}
-		if done.Changes != "" {
-			c.Printf("New defaults apply to settings that the cluster document omits: %s.\n", done.Changes)
-		}
-		c.Printf("Done: the cluster uses all features of %s.\n", done.Version)
-		return nil
-	}
-	return commandGroup("upgrade", "Finish an upgrade of keepone", "keepone upgrade finalize", finalize)
-}

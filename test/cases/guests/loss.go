@@ -225,13 +225,30 @@ func twoHostsDie(ctx context.Context, s *cloud.Estate) error {
 	)
 }
 
+// finalizationRenewsGuard removes the guard's program from a host. The finalization names the host while it can't log in there,
+// and otherwise installs the program again.
+func finalizationRenewsGuard(ctx context.Context, s *cloud.Estate, host *lab.Node) error {
+	finalize := func(port int, want string) error {
+		config := fmt.Sprintf("StrictHostKeyChecking accept-new\nHostName %s\nPort %d\n", host.Address(0), port)
+		if _, err := s.Node(1).ExecInput(ctx, config, "sh", "-c", "cat >/root/.ssh/config"); err != nil {
+			return err
+		}
+		return s.Says(ctx, s.Node(1), []string{"upgrade", "finalize", "--yes"}, "Renewing keepone's programs in "+harness.Service, want)
+	}
+	if _, err := host.Exec(ctx, "rm", "/usr/local/lib/keepone/keepone-guard"); err != nil {
+		return err
+	}
+	const closedPort, sshPort = 23, 22
+	return errors.Join(finalize(closedPort, "Not all hosts have the new programs: root@"), finalize(sshPort, "Done: "+cloud.KvmHost+" runs keepone-guard"))
+}
+
 // hostWithGuard: neither OpenNebula's monitoring nor the end of the guard alone gets the host powered off.
 func hostWithGuard(ctx context.Context, s *cloud.Estate) error {
 	n := s.Lab.Nodes()[len(s.Nodes())]
 	ids, err := s.Create(ctx, n, "")
 	return harness.InTurn(
 		func() error { return err },
-		func() error { return s.AddGuard(ctx, n) },
+		func() error { return s.AddGuard(ctx, n, func() error { return finalizationRenewsGuard(ctx, s, n) }) },
 		func() error { return s.AwaitOutput(ctx, "status", "Hosts with keepone-guard: 1 of 1 send heartbeats") },
 		func() error { return n.Stop(ctx, lab.HostGuard) },
 		func() error { return s.AwaitOutput(ctx, "status", "it has announced a shutdown") },

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// cloudCase returns the case that upgrades a cloud with a real VM on each node, by the steps of docs/upgrade.md.
+// cloudCase returns the case that upgrades a cloud with a real VM on each node, by the steps of docs/how-to/upgrade.md.
 func (r release) cloudCase() lab.Case {
 	setup := cloud.Setup{Nodes: 3, Real: true, Takes: 4 * time.Minute}
 	c := setup.Case("upgrade/cloud", func(ctx context.Context, s *cloud.Estate) error {
@@ -43,7 +43,7 @@ func (u *upgrade) upgradeCloud(ctx context.Context, s *cloud.Estate) error {
 	)
 }
 
-// upgradeAll upgrades one node after the other, finalizes, and repeats the setup. It returns an error if the history has lost
+// upgradeAll upgrades one node after the other, and finalizes. It returns an error if the history has lost
 // an event, or has a new one that tells of an interruption.
 func (u *upgrade) upgradeAll(ctx context.Context) error {
 	if err := u.readStored(ctx); err != nil {
@@ -57,8 +57,8 @@ func (u *upgrade) upgradeAll(ctx context.Context) error {
 	if err := u.finalize(ctx); err != nil {
 		return err
 	}
-	if err := u.Says(ctx, u.AnyUp(), []string{"opennebula", "setup", harness.Service}); err != nil {
-		return err
+	if err := u.Says(ctx, u.AnyUp(), []string{"opennebula", "setup", harness.Service}, "Everything is already installed"); err != nil {
+		return fmt.Errorf("the finalization has not renewed the front-end's programs: %w", err)
 	}
 	if err := u.kept(ctx); err != nil {
 		return err

@@ -325,8 +325,8 @@ func (s *Estate) Bystanders(ctx context.Context) ([]*lab.Node, error) {
 }
 
 // AddGuard runs `keepone host add` for a node without keeponed. The lab has no systemd, so it starts the guard
-// when the command asks for that.
-func (s *Estate) AddGuard(ctx context.Context, host *lab.Node) error {
+// when the command asks for that. The further steps run while the first node can log in there.
+func (s *Estate) AddGuard(ctx context.Context, host *lab.Node, steps ...func() error) error {
 	if err := errors.Join(harness.InstallSSHServer(ctx, s.Lab), harness.GiveSystemctl(ctx, host)); err != nil {
 		return err
 	}
@@ -341,6 +341,9 @@ func (s *Estate) AddGuard(ctx context.Context, host *lab.Node) error {
 		}), host.Start(ctx, lab.HostGuard))
 	}()
 	err := s.Says(ctx, s.Node(1), []string{"host", "add", "root@" + host.Address(0)}, "Done: "+KvmHost+" runs keepone-guard")
+	if err == nil {
+		err = harness.InTurn(steps...)
+	}
 	_, differs := host.Exec(ctx, "cmp", filepath.Join(s.BinDir, "keepone-guard"), "/usr/local/lib/keepone/keepone-guard")
 	// The stand-in's hosts have no logins to each other. keepone would take this one for a sign that the others are broken.
 	_, notRemoved := s.Node(1).Exec(ctx, "rm", "/root/.ssh/id_ed25519")
