@@ -75,6 +75,8 @@ func sparedProblem(snapshot api.Snapshot, node core.NodeName, verdict core.Verdi
 		Effect: "Pacemaker starts nothing until it is back or fenced",
 		Steps:  []string{fmt.Sprintf("check the links of %s, and on it: `systemctl status corosync pacemaker`", node)},
 	}
+	seen := snapshot.Facts.View.Nodes[node]
+	f.MayPass = verdict.Waits() || (seen.Live != core.LiveOnline && seen.Silent < core.NetworkEventWait)
 	shown := &status.Verdict{Rule: string(verdict.Rule), Reason: verdict.Reason}
 	if verdict.Waits() {
 		shown.Wait = status.Seconds(verdict.Until.Sub(snapshot.Facts.Now))

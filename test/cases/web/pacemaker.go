@@ -33,9 +33,10 @@ func underPacemaker(ctx context.Context, n night) error {
 		crmResource("--clear", "--node", n.holder.Name), awaits(browser.RunsOn(n.holder.Name)),
 		crmResource("--clear"), awaits(browser.Has(forecast, needsBMC)),
 
-		func() error { return n.holder.Isolate(ctx, lab.AllLinks, lab.BothWays) },
+		n.recordStatements, func() error { return n.holder.Isolate(ctx, lab.AllLinks, lab.BothWays) },
 		awaits(browser.Has(".cards", "Pacemaker does not start")), n.Sees(browser.Has(".cards", "keepone fence "+n.holder.Name)),
 		pictures(n.Visit, "pacemaker-spared"),
 		n.runs(ctx, n.other, "fence", n.holder.Name, "--yes"), awaits(frontEndRuns),
+		n.hasSaid("may pass by itself", "You have to act"),
 	)
 }
