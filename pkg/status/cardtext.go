@@ -53,7 +53,7 @@ const patience = 5 * time.Minute
 
 // addWhatStartsIt completes the card of a service that is down.
 func (b builder) addWhatStartsIt(c *Card, svc Service, s Status) {
-	if since, err := time.Parse(time.RFC3339, svc.DownSince); err == nil && c.Wait && b.facts.At.Sub(since) > patience {
+	if c.Wait && svc.downFor > patience {
 		c.Wait, c.Steps = false, []string{"Fix the cause. keepone keeps trying, and `keepone history` shows every attempt."}
 	}
 	if svc.State != StateBlocked || b.state.Maintenance.On {

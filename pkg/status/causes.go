@@ -62,7 +62,9 @@ func (s Status) hasCause(id string) bool {
 func (b builder) waitsForFence(node string, s Status) bool {
 	down, _ := heldBy(s, node)
 	needsConfirmation := func(p Problem) bool { return p.Subject.Name == node && p.NeedsConfirmation }
-	return len(down) > 0 || b.openFence(core.NodeName(node)) != nil || slices.ContainsFunc(s.Problems, needsConfirmation)
+	_, isMember := b.state.Nodes[core.NodeName(node)]
+	isBeingFenced := isMember && b.openFence(core.NodeName(node)) != nil // the fence of a standalone host has a card of its own
+	return len(down) > 0 || isBeingFenced || slices.ContainsFunc(s.Problems, needsConfirmation)
 }
 
 // isExplained reports whether planned work explains all problems of a cause.

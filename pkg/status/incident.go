@@ -209,8 +209,7 @@ func (b builder) wordFence(c *Card, s Status) {
 		}
 	case b.isStuck(name):
 		c.Text, c.Steps = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
-		powerOff := core.Intervention{Kind: core.PowerOffForFailover, Machine: name}
-		if b.mayStillBeCutOff(name, down) || (order.By == "" && IsGivenTime(b.snapshot(), powerOff)) {
+		if b.mayStillBeCutOff(name, down) || (order.By == "" && b.awaitsPowerOff(name)) {
 			c.Text, c.MayPass = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove yet that "+c.name+" is off, or is cut off from the storage."), true
 		}
 	case len(down) == 0:
@@ -218,6 +217,13 @@ func (b builder) wordFence(c *Card, s Status) {
 	default:
 		c.Wait, c.Text = true, fmt.Sprintf("keepone is making sure that %s can't write any more. %s", name, b.thenText(down))
 	}
+}
+
+// awaitsPowerOff reports whether a holder's BMC responds, and keepone only gives the node time before it powers it off.
+func (b builder) awaitsPowerOff(node core.NodeName) bool {
+	power := b.facts.View.Nodes[node].SignsOfLife.Power
+	hasDevice := power == "on" || power == core.PowerPending
+	return hasDevice && IsGivenTime(b.snapshot(), core.Intervention{Kind: core.PowerOffForFailover, Machine: node})
 }
 
 // mayStillBeCutOff reports whether a node has been silent for less time than a switch needs to reboot, and its services could start

@@ -139,8 +139,10 @@ type Service struct {
 	LastStart *LastStart `json:"lastStart,omitempty"`
 	Extra     api.Extra  `json:"-"` // see Feature
 
-	Subject      string `json:"-"` // its name in a sentence
-	DownSince    string `json:"-"` // when it last responded, if it should run and does not
+	Subject   string `json:"-"` // its name in a sentence
+	DownSince string `json:"-"` // when it last responded, if it should run and does not
+	// downFor is in cluster time, because a wall clock may have been set meanwhile.
+	downFor      time.Duration
 	HolderSilent bool   `json:"-"` // no heartbeat from its holder
 	Software     string `json:"-"` // see core.Spec.Software
 
@@ -366,6 +368,7 @@ func (b builder) service(svc core.Service) Service {
 		out.Since, out.DownSince = since, since
 	} else if since, down := b.downSince(svc, out.State); down {
 		out.DownSince = b.clock.Text(since)
+		out.downFor = b.facts.Now.Sub(since)
 		if out.isDown() {
 			out.Since = out.DownSince
 		}

@@ -76,7 +76,11 @@ func TestServiceWithALongStartLimitLeavesABadNode(t *testing.T) {
 						spec.Services[0].StartLimit, spec.Services[0].Restart.Window = 5*time.Minute, 10*time.Minute
 					})
 				})
-			}, repeatedly(time.Second, func(w *World) { clear(w.checks.down) })) // its bound is for a start_limit of 20 s
+			}, repeatedly(time.Second, func(w *World) {
+				clear(w.checks.down) // its bound is for a start_limit of 20 s
+				// After five minutes the status calls for an operator, because keepone can't know that the next node will help.
+				w.checks.picture.calls.noteChange(w.now)
+			}))
 			p.wantServed()
 		})
 	}

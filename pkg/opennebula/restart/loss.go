@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/history"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -283,7 +284,7 @@ func (r *recorder) store(ctx context.Context, state *core.State, s *decide.Inven
 		c.Proof = l.Proof
 		c.Reason = l.row().Reason(name)
 		if hasNotPassed {
-			c.Reason = core.Truncate("This has not passed by itself: "+c.Reason, core.MaxText)
+			c.Reason = core.Truncate(terminal.WithFullStop(c.Reason)+" This has not passed by itself", core.MaxText)
 		}
 		c.Facts = l.row().Facts(name)
 		c.Facts.Affected = ifStorable(state, r.started.affectedBy(s, l.row()))
