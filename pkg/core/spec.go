@@ -109,6 +109,9 @@ type Timing struct {
 // remain. An election takes less, see pkg/config.
 func (t Timing) AckInterval() time.Duration { return t.Lease / 6 }
 
+// HeardWithin returns for how long after its last heartbeat a report lists a node as heard.
+func (t Timing) HeardWithin() time.Duration { return t.Suspect / 2 }
+
 // Late returns the silence after which a reading of "off" counts: two heartbeats were missed
 // on every link. Nothing else follows from such a short silence.
 func (t Timing) Late() time.Duration { return min(2*t.Heartbeat+t.Heartbeat/4, t.Suspect) }

@@ -96,6 +96,10 @@ func (b builder) addServiceGaps(s Status, t *Tolerance) {
 		}
 		loss := whatif.Loss{Node: name, ManagerExcludes: excluded, Manager: b.facts.Forecast, Ceph: outlook.Recoveries[name]}
 		if obstacle := whatif.Survival(b.state, b.facts.View, b.facts.Now, loss); obstacle.Kind != "" {
+			if late := b.lateNode(); obstacle.Kind == whatif.NoQuorum && late != "" {
+				t.Unknown = "the heartbeats of " + string(late) + " are late"
+				continue
+			}
 			if obstacle.Kind == whatif.NoQuorum && obstacle.Remedy == "" && b.lacksOnlyVotes() {
 				obstacle.Remedy = "wait until the leader has given a vote to another node. If that takes more than a minute, see `journalctl -u keeponed` there"
 			}
@@ -106,6 +110,17 @@ func (b builder) addServiceGaps(s Status, t *Tolerance) {
 		t.NeedsBMC = t.NeedsBMC || whatif.Survival(b.state, b.facts.View, b.facts.Now, loss).Kind != ""
 	}
 	t.servicesSurvive = len(t.Gaps) == 0
+}
+
+// lateNode returns a node that is not a suspect yet, but is already missing from the reports of the others, or "". That looks like
+// a fault of their links.
+func (b builder) lateNode() core.NodeName {
+	for _, name := range b.state.NodeNames() {
+		if seen := b.facts.View.Nodes[name]; seen.Live == core.LiveOnline && seen.Silent >= b.state.Spec.Timing.HeardWithin() {
+			return name
+		}
+	}
+	return ""
 }
 
 // lacksOnlyVotes reports whether there are enough members and all of them work, as right after a join or a removal.

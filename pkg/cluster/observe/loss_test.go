@@ -86,7 +86,7 @@ func TestReportsFollowAProof(t *testing.T) {
 			changed <- struct{}{}
 		})
 		r.Run(ctx)
-		for after := time.Duration(0); after <= heardWithin(timing); after += reportAfterProofEvery {
+		for after := time.Duration(0); after <= timing.HeardWithin(); after += reportAfterProofEvery {
 			if !slices.ContainsFunc(sent, proven.Add(after).Equal) {
 				t.Errorf("no report was sent %v after the proof", after)
 			}

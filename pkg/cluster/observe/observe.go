@@ -221,15 +221,12 @@ func (o *Observer) Hears(state core.State, now boottime.Time) []core.NodeName {
 	var heard []core.NodeName
 	for _, name := range state.NodeNames() {
 		s, ok := o.nodes[name]
-		if ok && s.heard != 0 && now.Sub(s.heard) < heardWithin(state.Spec.Timing) {
+		if ok && s.heard != 0 && now.Sub(s.heard) < state.Spec.Timing.HeardWithin() {
 			heard = append(heard, name)
 		}
 	}
 	return heard
 }
-
-// heardWithin returns for how long after its last heartbeat a report lists a node as heard.
-func heardWithin(t core.Timing) time.Duration { return t.Suspect / 2 }
 
 // Reported records a node's report about itself.
 func (o *Observer) Reported(name core.NodeName, now boottime.Time, r core.Report) {

@@ -57,7 +57,7 @@ type proofWatch struct {
 func (p *proofWatch) note(ctx context.Context, state *core.State) {
 	if newest := newestProof(state); newest > p.newest {
 		p.newest = newest
-		p.until = clock.Now(ctx).Add(heardWithin(state.Spec.Timing))
+		p.until = clock.Now(ctx).Add(state.Spec.Timing.HeardWithin())
 	}
 }
 

@@ -129,3 +129,17 @@ func TestGapThatIsExplainedIsNotOver(t *testing.T) {
 		t.Error("an earlier notification about the tolerance would end")
 	}
 }
+
+// For half a second after each loss, the reports lack a node that the leader still counts as online.
+func TestLateNodeIsNoFaultOfTheLinks(t *testing.T) {
+	snapshot := statustest.Healthy()
+	view := snapshot.Facts.View
+	view.Nodes["w"].Report.HeartbeatsFrom = []core.NodeName{"b", "w"}
+	late := view.Nodes["a"]
+	late.Silent = snapshot.State.Spec.Timing.HeardWithin()
+	view.Nodes["a"] = late
+	s := status.NewStatus(snapshot, nil)
+	if len(s.Cards) > 0 || s.Tolerance.Unknown != "the heartbeats of a are late" {
+		t.Errorf("cards %+v, tolerance %+v", s.Cards, s.Tolerance)
+	}
+}
