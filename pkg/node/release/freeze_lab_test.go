@@ -4,6 +4,7 @@ package release
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -59,15 +60,44 @@ func (l *lab) callers(call string) (pids []int) {
 	return pids
 }
 
-func (l *lab) kill(call string, signal unix.Signal) {
-	l.t.Helper()
+// kill sends a signal to the process that makes a call for this lab's service.
+func (l *lab) kill(call string, signal unix.Signal) error {
 	pids := l.callers(call)
 	if len(pids) != 1 {
-		l.t.Fatalf("processes that call %s: %v", call, pids)
+		return fmt.Errorf("processes that call %s: %v", call, pids)
 	}
-	if err := unix.Kill(pids[0], signal); err != nil {
-		l.t.Fatal(err)
+	return unix.Kill(pids[0], signal)
+}
+
+// freezeCase is a fault during a freeze.
+type freezeCase struct {
+	name  string
+	fault func() error // needs a freeze that still lasts
+	then  func()       // follows the fault, also if that came too late
+	held  bool
+}
+
+// errTooLate means that a busy machine did not get to a fault before the freeze ended by itself.
+var errTooLate = errors.New("the freeze had reached its timeout before the fault")
+
+// inject causes the fault of a case in a freeze that has just begun.
+func (l *lab) inject(c freezeCase, record string) error {
+	if c.then != nil {
+		defer c.then()
 	}
+	info, err := os.Stat(record) // written just before the freezer starts its timer
+	if err != nil {
+		return errors.Join(errTooLate, err)
+	}
+	if !l.frozenNow() {
+		err = errors.New("not frozen")
+	} else if c.fault != nil {
+		err = c.fault()
+	}
+	if time.Since(info.ModTime()) >= freezeTimeout {
+		return errors.Join(errTooLate, err)
+	}
+	return err
 }
 
 // TestLabFreeze: the file system is frozen while the caller works, and thawed at the end, whichever
@@ -76,52 +106,45 @@ func TestLabFreeze(t *testing.T) {
 	l := newLab(t)
 	l.volume()
 	record := filepath.Join(Dir(l.runDir, "one"), FrozenFile)
-	for _, test := range []struct {
-		name   string
-		during func()
-		held   bool
-	}{
-		{"quick", func() {}, true},
-		{"too slow", func() { time.Sleep(2 * freezeTimeout) }, false},
-		{"freezer killed", func() { l.kill(callFreeze, unix.SIGKILL) }, false},
-		{"freezer hangs", func() {
-			l.kill(callFreeze, unix.SIGSTOP)
+	for _, c := range []freezeCase{
+		{name: "quick", held: true},
+		{name: "too slow", then: func() { time.Sleep(2 * freezeTimeout) }},
+		{name: "freezer killed", fault: func() error { return l.kill(callFreeze, unix.SIGKILL) }},
+		{name: "freezer hangs", fault: func() error { return l.kill(callFreeze, unix.SIGSTOP) }, then: func() {
 			l.wantThawed()
-			l.kill(callFreeze, unix.SIGCONT)
-		}, false},
-		{"spare killed", func() { l.kill(callSpare, unix.SIGKILL) }, true},
-		{"both killed", func() {
-			l.kill(callSpare, unix.SIGKILL)
-			l.kill(callFreeze, unix.SIGKILL)
-			if !l.frozenNow() {
-				t.Error("thawed without any process")
+			_ = l.kill(callFreeze, unix.SIGCONT) // it may have exited before the fault
+		}},
+		{name: "spare killed", fault: func() error { return l.kill(callSpare, unix.SIGKILL) }, held: true},
+		{name: "both killed", fault: func() error {
+			err := errors.Join(l.kill(callSpare, unix.SIGKILL), l.kill(callFreeze, unix.SIGKILL))
+			if err == nil && !l.frozenNow() {
+				return errors.New("thawed without any process")
 			}
-		}, false},
-		{"thawed by a stop", func() {
-			if err := ThawLeft(t.Context(), l.runDir, "one"); err != nil {
-				t.Error(err)
-			}
-		}, false},
+			return err
+		}},
+		{name: "thawed by a stop", fault: func() error { return ThawLeft(t.Context(), l.runDir, "one") }},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			l.write()
-			var took time.Duration
-			err := ErrThawed
-			const most = 20 // a busy machine may need longer than the limit
-			for n := 0; n == 0 || test.held && errors.Is(err, ErrThawed) && n < most; n++ {
+			var injected, err error
+			const most = 20 // a busy machine may need longer than the freeze lasts
+			for range most {
+				var took time.Duration
 				took, err = Freeze(t.Context(), l.runDir, l.record, func() error {
-					if _, err := os.Stat(record); err != nil && !test.held {
-						t.Error(err)
-					}
-					if !l.frozenNow() && !test.held {
-						t.Error("not frozen")
-					}
-					test.during()
+					injected = l.inject(c, record)
 					return nil
 				})
-				t.Logf("frozen for %v: %v", took, err)
+				t.Logf("frozen for %v: %v", took, errors.Join(injected, err))
+				wasTooSlow := errors.Is(injected, errTooLate) || (c.held && errors.Is(err, ErrThawed))
+				if !wasTooSlow {
+					break
+				}
+				l.wantThawed()
 			}
-			if test.held != (err == nil) || !test.held && !errors.Is(err, ErrThawed) {
+			if injected != nil {
+				t.Error(injected)
+			}
+			if c.held != (err == nil) || (!c.held && !errors.Is(err, ErrThawed)) {
 				t.Errorf("held: %v", err)
 			}
 			l.wantThawed()
