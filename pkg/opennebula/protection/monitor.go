@@ -57,9 +57,11 @@ type reading struct {
 	began  core.Time
 	trends map[int]trend
 
-	ended    time.Time
-	rest     time.Duration // after its end, before which only a change of the cluster justifies a request for another one
-	interval time.Duration // after its end, until the next regular one
+	ended time.Time
+	// These count from its end.
+	leastRest time.Duration // before which not even a change of the cluster makes another one due
+	rest      time.Duration // before which only a change of the cluster justifies another one
+	interval  time.Duration // until the next regular one
 }
 
 const (
@@ -72,7 +74,8 @@ const (
 	// with `keepone vm list` can cause.
 	restFactor = 10
 	minRest    = 2 * time.Second
-	// newsDivisor shortens the rest while the result of a trial waits, because the VMs are `unknown` until the next reading.
+	// newsDivisor shortens the rest after the result of a trial or a change of the cluster, because the VMs are `unknown`
+	// until the next reading.
 	newsDivisor = 5
 	// A caller that watches gets a new reading after watchFactor rests, so it costs at most 1% of the time.
 	watchFactor = 10
@@ -177,13 +180,18 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 	}
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
-	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service) || m.HasNews(service) ||
-		last.census != opennebula.CensusVersion(state, service)
-	if m.isResting(ctx, service, last) || opennebula.IsRestarting(state, service, m.Cluster.Now()) {
+	isOld := age >= last.interval || m.HasNews(service) || last.census != opennebula.CensusVersion(state, service)
+	switch {
+	case opennebula.IsRestarting(state, service, m.Cluster.Now()):
 		return false
-	}
-	if isOutdated || clock.Since(ctx, m.viewedAt[service]) < viewEvery {
-		return isOutdated
+	case isOld && !m.isResting(ctx, service, last):
+		return true
+	case age < last.leastRest:
+		return false
+	case last.basis != opennebula.ProtectionBasis(state, service):
+		return true
+	case clock.Since(ctx, m.viewedAt[service]) < viewEvery:
+		return false
 	}
 	m.viewedAt[service] = clock.Now(ctx)
 	return m.isOutdated(ctx, service, last)
@@ -193,10 +201,12 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 func (m *Monitor) isResting(ctx context.Context, service core.ServiceName, last reading) bool {
 	rest := last.rest
 	if m.HasNews(service) {
-		rest = min(max(rest/newsDivisor, minRest), rest)
+		rest = shortened(rest)
 	}
 	return clock.Since(ctx, last.ended) < rest
 }
+
+func shortened(rest time.Duration) time.Duration { return min(max(rest/newsDivisor, minRest), rest) }
 
 func (m *Monitor) last(service core.ServiceName) reading {
 	m.mu.Lock()
@@ -317,8 +327,14 @@ func (m *Monitor) read(ctx context.Context, state *core.State, service core.Serv
 			next.interval = firstInterval
 		}
 		next.rest = min(next.rest, firstInterval) // a timeout takes long, but costs little
+		next.leastRest = next.rest
 		next.report.Summary = opennebula.UnknownProtection(service, err.Error())
 		return next
+	}
+	next.leastRest = shortened(next.rest)
+	hasChanged := next.basis != last.basis || found.ViewBasis != last.report.ViewBasis
+	if hasChanged && began.Sub(last.ended) <= last.rest+viewEvery+tick {
+		next.leastRest = min(max(2*last.leastRest, next.leastRest), next.rest) // a cluster that keeps changing must not keep oned busy
 	}
 	next.report = found
 	c := circumstancesOf(state, found.Hosts, m.HasPlan(state))

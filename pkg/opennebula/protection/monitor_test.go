@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -438,6 +439,25 @@ func TestResultOfATrialShortensTheRest(t *testing.T) {
 		f.hasNews.Store(true)
 		if readings := f.pass(restFactor * slow / 2); readings != 1 {
 			t.Errorf("%d readings in half of the usual rest", readings)
+		}
+	})
+}
+
+func TestChangeShortensTheRestUnlessTheClusterKeepsChanging(t *testing.T) {
+	inFixture(t, func(f *fixture) {
+		const slow = 10 * time.Second
+		f.change(time.Hour, func() { f.takes, f.view = slow, "all is well" })
+		for f.pass(time.Second) == 0 { // until just after a regular reading
+		}
+		if readings := f.change(restFactor*slow/2, func() { f.view = "a BMC fails" }); readings != 1 {
+			t.Errorf("%d readings in half of the usual rest", readings)
+		}
+		readings := 0
+		for n := range time.Hour / time.Second {
+			readings += f.change(time.Second, func() { f.view = "change " + strconv.Itoa(int(n)) })
+		}
+		if most := int(time.Hour / (restFactor * slow)); readings > most {
+			t.Errorf("%d readings in an hour of changes, want at most %d", readings, most)
 		}
 	})
 }
