@@ -172,7 +172,9 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 	}
 	switch svc.State {
 	case StateBlocked:
-		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: b.afterBlocked(svc), MayPass: b.isDisturbed(core.ServiceName(svc.Name))}, true
+		// A machine that keeps flapping is always a recent disturbance, so only two in a row are waited for.
+		mayPass := svc.downFor < 2*patience && b.isDisturbed(core.ServiceName(svc.Name))
+		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: b.afterBlocked(svc), MayPass: mayPass}, true
 	case StateFailed, StateWaiting, StateStarting:
 		if svc.detail == detailPaused {
 			return pausedProblem(svc), true
