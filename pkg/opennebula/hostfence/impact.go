@@ -101,7 +101,7 @@ func (s *Server) workingDisk(ctx context.Context, state *core.State, machine cor
 
 // firstWorkingDisk returns the first of the images that has a responding client on the machine, or "".
 func firstWorkingDisk(state *core.State, machine core.NodeName, clients map[string]ceph.ImageClients) string {
-	bystanders := bystandersOf(clients)
+	bystanders := bystandersOf(state, machine, clients)
 	for _, image := range slices.Sorted(maps.Keys(clients)) {
 		found := clients[image]
 		isOfMachine := func(client string) bool { return mayBeClientOf(state, machine, client, found.Owners, bystanders) }
@@ -113,12 +113,17 @@ func firstWorkingDisk(state *core.State, machine core.NodeName, clients map[stri
 }
 
 // bystandersOf returns the addresses that watch a disk whose lock belongs to another address, and own no lock themselves. A
-// mirror does that.
-func bystandersOf(clients map[string]ceph.ImageClients) map[netip.Addr]bool {
+// mirror does that. So does a VM that has not written since its restart, so a lock that another machine has left is ignored.
+func bystandersOf(state *core.State, machine core.NodeName, clients map[string]ceph.ImageClients) map[netip.Addr]bool {
+	users := opennebula.AddressOwners(state)
 	bystanders := map[netip.Addr]bool{}
 	var owners []string
 	for _, found := range clients {
-		if len(found.Owners) == 0 {
+		isInUse := func(owner string) bool {
+			machines := users[ceph.ClientIP(owner)]
+			return len(machines) == 0 || slices.Contains(machines, machine) || slices.Contains(found.Responding, owner)
+		}
+		if !slices.ContainsFunc(found.Owners, isInUse) {
 			continue
 		}
 		owners = append(owners, found.Owners...)

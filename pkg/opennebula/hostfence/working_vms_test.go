@@ -88,6 +88,17 @@ func TestMirrorOfAnUnlockedDiskIsNoWorkingVM(t *testing.T) {
 	}
 }
 
+func TestVMWithTheOldLockOfAnotherMachineIsNoMirror(t *testing.T) {
+	state := core.State{Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a", Links: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}}}}
+	clients := map[string]ceph.ImageClients{
+		"one/restarted": {Owners: []string{"192.0.2.1:0/1"}, Responding: []string{"192.0.2.9:0/1"}},
+		"one/unlocked":  {Responding: []string{"192.0.2.9:0/2"}},
+	}
+	if disk := firstWorkingDisk(&state, "h1", clients); disk != "one/unlocked" {
+		t.Errorf("the VMs on a host with a new address are missed: got %q", disk)
+	}
+}
+
 func TestFailedProbesOfAnEarlierSilenceDoNotCount(t *testing.T) {
 	var probes failedProbes
 	for _, check := range []struct {
