@@ -102,7 +102,7 @@ func openNebulaSetup(ctx context.Context, c *console.Console, request opennebula
 		return nil
 	}
 	allowed := false
-	if len(done.Unreadable) > 0 {
+	if len(done.Unreadable) > 0 && !request.OnlyProgram {
 		var err error
 		if allowed, err = cephsetup.AllowReading(ctx, c, done.Unreadable); err != nil {
 			c.Notice("keepone was not given permission to read the pools of the datastores: %v.", err)

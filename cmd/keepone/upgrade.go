@@ -62,14 +62,15 @@ func raiseLevel(ctx context.Context, c *console.Console) error {
 	return nil
 }
 
-// renewFrontEnds repeats the setup wherever it has run. A front-end without one may have its own automation.
+// renewFrontEnds repeats the setup wherever it has run. A front-end without one may have its own automation. With
+// auto_setup = false, OpenNebula's settings are the operator's.
 func renewFrontEnds(ctx context.Context, c *console.Console, state *core.State) {
 	for _, service := range state.ServiceNames() {
 		if _, isSetUp := opennebula.Setups.Get(state, string(service)); !isSetUp {
 			continue
 		}
 		c.Printf("\nRenewing keepone's programs in %s.\n", service)
-		err := openNebulaSetup(ctx, c, opennebula.SetupRequest{Service: service})
+		err := openNebulaSetup(ctx, c, opennebula.SetupRequest{Service: service, OnlyProgram: state.Spec.Service(service).Guests.NoAutoSetup})
 		if err != nil && !errors.Is(err, console.ErrProblemsFound) { // the setup has printed those
 			c.Notice("%s keeps its old programs: %v. When it runs: `keepone opennebula setup %[1]s`", service, err)
 		}

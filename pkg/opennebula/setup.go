@@ -21,6 +21,8 @@ const (
 type SetupRequest struct {
 	Service core.ServiceName
 	Remove  bool `json:",omitempty"`
+	// OnlyProgram replaces keepone's program in the container, and changes nothing else.
+	OnlyProgram bool `json:",omitempty"`
 	// Pause is how many minutes the hook waits for a host to come back. nil: as it is, or the default
 	Pause *int `json:",omitempty"`
 }

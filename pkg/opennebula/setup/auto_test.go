@@ -137,3 +137,18 @@ func TestOperatorsSetupWaitsForKeeponesOwn(t *testing.T) {
 		}
 	})
 }
+
+func TestRenewalOfTheProgramChangesNothingElse(t *testing.T) {
+	accesstest.InBubble(t, "after an operator has undone a part of the setup", func(t *testing.T) {
+		m := newMemoryCloud(t)
+		accesstest.Must(m.setUp(t, opennebula.SetupRequest{}))
+		delete(m.files, program)
+		delete(m.files, script)
+		accesstest.Must(m.setUp(t, opennebula.SetupRequest{OnlyProgram: true}))
+		_, hasProgram := m.files[program]
+		_, hasScript := m.files[script]
+		if !hasProgram || hasScript {
+			t.Errorf("the program is installed: %t, the script: %t", hasProgram, hasScript)
+		}
+	})
+}

@@ -52,8 +52,11 @@ func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebul
 	ctx, cancel := clock.WithTimeout(ctx, frontEndTimeout)
 	defer cancel()
 	change := s.setUpOnRequest
-	if ask.Remove {
+	switch {
+	case ask.Remove:
 		change = s.removeSetup
+	case ask.OnlyProgram:
+		change = s.renewProgram
 	}
 	done, err := change(ctx, ask)
 	s.Log.Info("set up OpenNebula", "service", string(ask.Service), "remove", ask.Remove, "by", by, "did", done.Did, "err", err)
@@ -89,6 +92,23 @@ func (s *Server) setUpOnRequest(ctx context.Context, ask opennebula.SetupRequest
 		return done, err
 	}
 	if err := s.changeAutoSetup(ctx, ask.Service, "", func(row *opennebula.AutoSetup) { *row = opennebula.AutoSetup{Digest: unreadCloud} }); err != nil {
+		return done, err
+	}
+	return s.checkAll(ctx, f, done)
+}
+
+// renewProgram replaces keepone's program in a front-end on this node, and checks the rest of the setup.
+func (s *Server) renewProgram(ctx context.Context, ask opennebula.SetupRequest) (opennebula.SetupDone, error) {
+	done := opennebula.SetupDone{Node: s.Node}
+	f, err := s.openFrontEnd(ask.Service)
+	if err != nil {
+		return done, err
+	}
+	have, err := f.readFiles(ctx)
+	if err != nil {
+		return done, err
+	}
+	if done.Did, err = carryOut(nil, func() (string, error) { return f.putProgram(ctx, have) }); err != nil {
 		return done, err
 	}
 	return s.checkAll(ctx, f, done)
