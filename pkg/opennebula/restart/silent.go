@@ -72,6 +72,12 @@ func (t *fenceTry) isOpen() bool {
 	return t.open
 }
 
+func (t *fenceTry) forgetFailure() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.failure = ""
+}
+
 // updateSilent handles a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
 func (f *fenceRequester) updateSilent(ctx context.Context, state *core.State, s *decide.Inventory, l *loss, p decide.Plan) pace {
 	l.Pending = s.MeantToRunOn(l.host, l.Times.Heard)
@@ -162,6 +168,9 @@ func (f *fenceRequester) powerOffIfAllowed(ctx context.Context, state *core.Stat
 		verdict = f.verdict(state, i)
 	}
 	if verdict.Rule != core.RuleUnchecked {
+		if try := f.fences[i.Machine]; try != nil {
+			try.forgetFailure() // it would be shown again during the next request, however old it is by then
+		}
 		l.withhold(state, verdict)
 		return
 	}

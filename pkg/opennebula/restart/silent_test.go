@@ -185,6 +185,26 @@ func TestRefusedFenceIsRepeatedLessAndLessOften(t *testing.T) {
 	})
 }
 
+func TestRefusalIsNotShownAgainAfterAWait(t *testing.T) {
+	inWorld(t, func(w *world) {
+		drain := func(isDrained bool) func() {
+			return func() {
+				node := w.state.Nodes["n1"]
+				node.Standby = isDrained
+				w.state.Nodes["n1"] = node
+			}
+		}
+		w.addVM("RUNNING", n1)
+		w.refuses["fence"] = "no"
+		w.silenceN1("on", guestsAfter+5*time.Second)
+		w.change(time.Minute, drain(true))
+		delete(w.refuses, "fence")
+		w.fenceLag = time.Hour
+		w.change(5*time.Second, drain(false))
+		w.wantReason("1 VM of n1 waits for its fence*")
+	})
+}
+
 func TestSlowFenceIsRequestedOnce(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addVM("RUNNING", n1)
