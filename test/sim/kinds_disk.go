@@ -121,8 +121,8 @@ func (w *World) claim() {
 func restoredDisk(w *World, n *node, a Act) func() {
 	r := w.raft
 	old := n.disk.stored - min(uint64(a.Much), n.disk.stored)
-	if !n.power || !r.othersHave(n, r.last()) {
-		return w.noEffect() // Raft promises nothing if the only copies are lost
+	if !n.power || r.recovering || !r.othersHave(n, r.last()) {
+		return w.noEffect() // Raft promises nothing if the only copies are lost, and a recovery has given up the others
 	}
 	n.cut()
 	n.disk.stored = max(old, r.first)

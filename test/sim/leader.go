@@ -116,7 +116,9 @@ func (m raftMember) Members() []replica.Member {
 func (m raftMember) AddNonvoter(ctx context.Context, name core.NodeName, incarnation string) error {
 	return m.configure(ctx, func(r *raft, n *node) error {
 		if r.members[n] != incarnation {
-			r.unvote(n)
+			if err := r.takeVote(n); err != nil {
+				return err
+			}
 		}
 		r.members[n] = incarnation
 		return nil
