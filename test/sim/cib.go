@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/driver/crm"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
 )
 
@@ -137,7 +138,8 @@ func (c *conf) takeBack(w *World) {
 	clear(c.moves)
 	maps.DeleteFunc(c.stopped, func(resource string, _ bool) bool {
 		_, isBusy := state.Excluding(w.serviceOf(resource), core.OperationMove, "")
-		return !isBusy
+		isOperatorsStop := c.provisional[resource] == crm.ProvisionalRole // a rollback that it has interrupted waits for the start
+		return !isBusy || (isOperatorsStop && !state.RollsBack(w.serviceOf(resource)))
 	})
 }
 
