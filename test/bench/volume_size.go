@@ -17,9 +17,13 @@ func init() {
 	for _, size := range []volumeSize{200, 2000} {
 		name := fmt.Sprint("volume-", size)
 		benches = append(benches, benchCase{
-			name: name + "-leave", unit: "s", nodes: 3, runs: 1, mark: mark{Median: 15, Max: 15}, run: size.measure,
-			note:  "the downtime of `keepone leave`. The phases have the time and the processor time of each command",
+			name: name + "-restore", unit: "s", nodes: 3, runs: 1, run: size.backUpAndRestore,
+			note:  "`keepone volume restore`. The phases have the time and the processor time of each command",
 			views: []view{{name: name + "-backup-cpu", unit: "x rbd export", phase: "backup-to-export", mark: mark{Median: 1.5, Max: 1.5}}},
+		}, benchCase{
+			// It has its own cluster, because `leave` refuses a restored database that was not compared with the hosts.
+			name: name + "-leave", unit: "s", nodes: 3, runs: 1, mark: mark{Median: 15, Max: 15}, run: size.leave,
+			note: "the downtime of `keepone leave`",
 		})
 	}
 }
@@ -27,7 +31,7 @@ func init() {
 // volumeSize is the data in a volume, in MiB. A fifth of it is in files of 10 KiB, and the rest in files of 20 MiB.
 type volumeSize int
 
-func (size volumeSize) measure(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+func (size volumeSize) backUpAndRestore(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
 	n := c.Node(1)
 	m := jobMeter{node: n, phases: map[string]float64{}}
 	restore := keeponeOn(ctx, c, n, "volume", "restore", harness.Service, "--from", harness.BackupFolder)
@@ -38,18 +42,26 @@ func (size volumeSize) measure(ctx context.Context, c *harness.Cluster) (harness
 			return m.timeJob(ctx, "backup", func() error { return c.BackUp(ctx, n, "contains a full backup", "--init") })
 		},
 		func() error {
-			holder, err := replaceVolume(ctx, c, func() error { return m.timeJob(ctx, "restore", restore) })
-			if err == nil && holder == n { // the holder's own jobs would count too
-				err = keeponeOn(ctx, c, n, "switchover", harness.Service, "--yes")()
-			}
+			_, err := replaceVolume(ctx, c, func() error { return m.timeJob(ctx, "restore", restore) })
 			return err
 		},
-		func() error { return harness.Pass(ctx, time.Minute) }, // `leave` copies the files of the last minute twice
 	)
 	if err != nil {
 		return harness.Sample{}, err
 	}
 	m.phases["backup-to-export"] = m.phases["backup-cpu"] / m.phases["export-cpu"]
+	return harness.Sample{Value: m.phases["restore"], Phases: m.phases}, nil
+}
+
+func (size volumeSize) leave(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+	n := c.Node(1)
+	m := jobMeter{node: n, phases: map[string]float64{}}
+	if err := size.fill(ctx, c, m); err != nil {
+		return harness.Sample{}, err
+	}
+	if err := harness.Pass(ctx, time.Minute); err != nil { // `leave` copies the files of the last minute twice
+		return harness.Sample{}, err
+	}
 	_, client, err := c.BusyHolder(ctx)
 	if err != nil {
 		return harness.Sample{}, err
@@ -82,7 +94,10 @@ func (size volumeSize) fill(ctx context.Context, c *harness.Cluster, m jobMeter)
 	}
 	// `rbd export` also needs time for the empty part.
 	create := keeponeOn(ctx, c, m.node, "volume", "create", harness.Service, "--size", fmt.Sprint(size*3/2+200, "M"), "--from", tarball)
-	_, err := replaceVolume(ctx, c, func() error { return m.timeJob(ctx, "create", create) })
+	holder, err := replaceVolume(ctx, c, func() error { return m.timeJob(ctx, "create", create) })
+	if err == nil && holder == m.node { // the holder's own jobs would count too
+		err = keeponeOn(ctx, c, m.node, "switchover", harness.Service, "--yes")()
+	}
 	return errors.Join(err, os.Remove(c.Shared("large.tar")))
 }
 
