@@ -65,12 +65,13 @@ func raiseLevel(ctx context.Context, c *console.Console) error {
 // renewFrontEnds repeats the setup wherever it has run. A front-end without one may have its own automation. With
 // auto_setup = false, OpenNebula's settings are the operator's.
 func renewFrontEnds(ctx context.Context, c *console.Console, state *core.State) {
-	for _, service := range state.ServiceNames() {
+	for _, spec := range state.Spec.Services {
+		service := spec.Name
 		if _, isSetUp := opennebula.Setups.Get(state, string(service)); !isSetUp {
 			continue
 		}
 		c.Printf("\nRenewing keepone's programs in %s.\n", service)
-		err := openNebulaSetup(ctx, c, opennebula.SetupRequest{Service: service, OnlyProgram: state.Spec.Service(service).Guests.NoAutoSetup})
+		err := openNebulaSetup(ctx, c, opennebula.SetupRequest{Service: service, OnlyProgram: spec.Guests.NoAutoSetup})
 		if err != nil && !errors.Is(err, console.ErrProblemsFound) { // the setup has printed those
 			c.Notice("%s keeps its old programs: %v. When it runs: `keepone opennebula setup %[1]s`", service, err)
 		}
