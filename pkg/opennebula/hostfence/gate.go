@@ -28,11 +28,6 @@ const (
 	disksPinged = 64
 )
 
-// tooEarly is a refusal that expires by itself.
-type tooEarly struct{ error }
-
-func (e tooEarly) Unwrap() error { return e.error }
-
 // awaitPatience returns when no wait of the gate protects the machine any more, or ctx is done. OpenNebula
 // runs its hook only once, so a refusal would leave the VMs down.
 func (s *Server) awaitPatience(ctx context.Context, service core.ServiceName, machine core.NodeName, say func(string)) {
@@ -89,7 +84,8 @@ func (s *Server) checkGate(ctx context.Context, service core.ServiceName, machin
 	case verdict.Allows(), s.needsNoPowerOff(ctx, &state, view, machine):
 		return nil
 	case verdict.Waits():
-		return tooEarly{rpc.Refuse("%s is not fenced yet, because %s. %s", machine, verdict.Reason, status.SkipWait(&state, machine))}
+		refusal := rpc.Refuse("%s is not fenced yet, because %s. %s", machine, verdict.Reason, status.SkipWait(&state, machine))
+		return restart.TooEarlyError{Refusal: refusal}
 	}
 	return rpc.Refuse("%s is not fenced, because %s", machine, verdict.Reason)
 }

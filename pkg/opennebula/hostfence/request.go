@@ -16,6 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/access"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 const (
@@ -81,7 +82,7 @@ func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host s
 		s.awaitPatience(patient, service, machine, say)
 		answer, err := s.FenceHostNow(ctx, service, host, say)
 		// A wait may begin during the checks, as after a lost quorum.
-		if _, isEarly := errors.AsType[tooEarly](err); !isEarly || clock.Pause(patient, patiencePoll) != nil {
+		if _, isEarly := errors.AsType[restart.TooEarlyError](err); !isEarly || clock.Pause(patient, patiencePoll) != nil {
 			return answer, err
 		}
 	}

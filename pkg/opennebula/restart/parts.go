@@ -75,7 +75,7 @@ type Machines interface {
 	Kill(ctx context.Context, host string, listed libvirt.Writers) error
 	// IsOff reads a BMC.
 	IsOff(context.Context, core.NodeName) (bool, error)
-	// Fence returns nil when the host is proven off, and otherwise why it is not.
+	// Fence returns nil when the host is proven off, and otherwise why it is not, which may be a TooEarlyError.
 	Fence(ctx context.Context, host string) error
 	// EndLogins closes the SSH connections of OpenNebula's drivers to a host. It returns how many processes of the
 	// front-end were working with the host, or a negative number if that is unknown.
@@ -89,6 +89,12 @@ type Machines interface {
 	// PrepareFence begins the checks for a call of Fence that follows within LoginAhead. It does not wait.
 	PrepareFence(ctx context.Context, machine core.NodeName)
 }
+
+// TooEarlyError is a refusal of a fence that expires by itself.
+type TooEarlyError struct{ Refusal error }
+
+func (e TooEarlyError) Error() string { return e.Refusal.Error() }
+func (e TooEarlyError) Unwrap() error { return e.Refusal }
 
 // Locks finds and cuts off the clients of Ceph that have the locks of disks.
 type Locks interface {

@@ -2,6 +2,7 @@ package restart
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -62,6 +63,7 @@ type fenceTry struct {
 	mu      sync.Mutex
 	open    bool
 	failure string
+	isWait  bool // the failure is a TooEarlyError
 	next    time.Time
 	pause   time.Duration
 }
@@ -75,7 +77,7 @@ func (t *fenceTry) isOpen() bool {
 func (t *fenceTry) forgetFailure() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.failure = ""
+	t.failure, t.isWait = "", false
 }
 
 // updateSilent handles a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
@@ -267,7 +269,7 @@ func (f *fenceRequester) requestFence(ctx context.Context, l *loss) string {
 	}
 	try.mu.Lock()
 	defer try.mu.Unlock()
-	l.MayPass = l.isBrief()
+	l.MayPass = l.isBrief() || try.isWait
 	if try.open || clock.Now(ctx).Before(try.next) {
 		return try.failure
 	}
@@ -282,6 +284,7 @@ func (f *fenceRequester) requestFence(ctx context.Context, l *loss) string {
 			try.pause = firstFencePause
 		}
 		try.open, try.failure = false, ""
+		_, try.isWait = errors.AsType[TooEarlyError](err)
 		try.next = clock.Now(ctx).Add(try.pause)
 		if err != nil {
 			try.failure = core.Truncate(strings.TrimSuffix(err.Error(), "."), 2*decide.MaxReason)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/rpc"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/driver/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hoststate"
@@ -203,6 +204,28 @@ func TestRefusalIsNotShownAgainAfterAWait(t *testing.T) {
 		w.change(5*time.Second, drain(false))
 		w.wantReason("1 VM of n1 waits for its fence*")
 	})
+}
+
+func TestOnlyARefusalThatExpiresMayPassAfterALongSilence(t *testing.T) {
+	refusal := rpc.Refuse("not now")
+	for name, test := range map[string]struct {
+		err     error
+		mayPass bool
+	}{
+		"a wait":    {TooEarlyError{Refusal: refusal}, true},
+		"a refusal": {refusal, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.addVM("RUNNING", n1)
+				w.fenceErr = test.err
+				w.silenceN1("on", core.NetworkEventWait+time.Minute)
+				if row := w.row(); row.Obstacle == "" || row.MayPass != test.mayPass {
+					t.Errorf("obstacle %q, may pass: %t", row.Obstacle, row.MayPass)
+				}
+			})
+		})
+	}
 }
 
 func TestSlowFenceIsRequestedOnce(t *testing.T) {

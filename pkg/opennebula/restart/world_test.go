@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,7 @@ type world struct {
 	// broken has the methods and the commands that fail with errBroken, by name and by first word.
 	broken    map[string]bool
 	fenceLag  time.Duration
+	fenceErr  error // the result of a request that was sent
 	cutLag    time.Duration
 	n3HearsN1 bool
 	prepared  []core.NodeName // for a fence
@@ -527,7 +529,7 @@ func (w *world) Fence(ctx context.Context, host string) error {
 	err := w.send(ctx, nil, "fence "+host, func() {})
 	select {
 	case <-time.After(w.fenceLag):
-		return err
+		return cmp.Or(err, w.fenceErr)
 	case <-ctx.Done():
 		return ctx.Err()
 	}
