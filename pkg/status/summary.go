@@ -166,7 +166,7 @@ func (s Status) toDoInFailure(shown []Card, topics map[Topic]string) (Urgency, s
 	case waiting.StopsCluster:
 		return UrgencyWait, toDoWait, true
 	case slices.ContainsFunc(shown, func(c Card) bool { return c.MayPass && c.Severity == core.SeverityCritical }):
-		return UrgencyWait, "This may pass by itself within five minutes, as after the reboot of a switch. Otherwise follow the steps below.", true
+		return UrgencyWait, "This may pass by itself in a few minutes, as after the reboot of a switch. Otherwise follow the steps below.", true
 	case waiting.Wait && !waiting.ServiceDown && len(waiting.Steps) == 0:
 		return UrgencyWait, waiting.Title + ". Wait.", true
 	case !s.Seen.FromLeader:
