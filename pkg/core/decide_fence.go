@@ -415,6 +415,9 @@ func (s State) SlowAttemptLimit(f Fence) time.Duration {
 	return s.AttemptLimit(f)
 }
 
+// AwaitsSlowDevice reports whether the first attempt that allows for a slow fence device has not finished yet.
+func (f Fence) AwaitsSlowDevice() bool { return f.Attempt <= 2 && (f.WholeNode || f.MayPowerOff) }
+
 // retryDelay returns the minimum time between the start of a failed attempt and the start of the next one.
 func retryDelay(attempt int) time.Duration {
 	wait := firstRetryDelay

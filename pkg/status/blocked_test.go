@@ -27,3 +27,25 @@ func TestFlappingMachineDoesNotExcuseABlockedServiceForEver(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowFenceDeviceGetsASecondAttemptBeforeTheOperatorIsCalled(t *testing.T) {
+	for name, test := range map[string]struct {
+		attempt int
+		power   string
+		mayPass bool
+	}{
+		"a slow BMC":                {2, core.PowerPending, true},
+		"after the longer attempt":  {3, core.PowerPending, false},
+		"a BMC that is unreachable": {2, "no response in time", false},
+	} {
+		fence := core.Fence{Node: "n1", State: core.FenceRequested, Attempt: test.attempt, MayPowerOff: true, Note: "bmc: no response yet"}
+		view := core.View{Nodes: map[core.NodeName]core.NodeView{"n1": {SignsOfLife: core.SignsOfLife{Power: test.power}}}}
+		b := builder{state: core.State{Fences: []core.Fence{fence}}, facts: api.Facts{Now: core.Time(20 * time.Second), View: view}}
+		var card Card
+		card.name = "n1"
+		b.wordFence(&card, Status{})
+		if card.Wait || card.MayPass != test.mayPass {
+			t.Errorf("%s: wait %t, may pass %t: %s", name, card.Wait, card.MayPass, card.Text)
+		}
+	}
+}

@@ -83,6 +83,8 @@ func (b builder) waitUnlessStuck(f Finding, steps ...string) Finding {
 	f.Wait = !b.isStuck(core.NodeName(f.Subject.Name))
 	if f.Wait {
 		f.Steps = []string{"wait"}
+	} else {
+		f.MayPass = b.awaitsSlowDevice(core.NodeName(f.Subject.Name))
 	}
 	f.Steps = append(f.Steps, steps...)
 	return f

@@ -209,7 +209,7 @@ func (b builder) wordFence(c *Card, s Status) {
 		}
 	case b.isStuck(name):
 		c.Text, c.Steps = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
-		if b.mayStillBeCutOff(name, down) || (order.By == "" && b.awaitsPowerOff(name)) {
+		if b.mayStillBeCutOff(name, down) || b.awaitsSlowDevice(name) || (order.By == "" && b.awaitsPowerOff(name)) {
 			c.Text, c.MayPass = strings.TrimSpace(b.vmsText(*c)+" keepone can't prove yet that "+c.name+" is off, or is cut off from the storage."), true
 		}
 	case len(down) == 0:
@@ -217,6 +217,13 @@ func (b builder) wordFence(c *Card, s Status) {
 	default:
 		c.Wait, c.Text = true, fmt.Sprintf("keepone is making sure that %s can't write any more. %s", name, b.thenText(down))
 	}
+}
+
+// awaitsSlowDevice reports whether the fence device of a machine may only be too slow for the first attempt.
+func (b builder) awaitsSlowDevice(machine core.NodeName) bool {
+	f, power := b.openFence(machine), b.facts.View.Nodes[machine].SignsOfLife.Power
+	hasFailed := !slices.Contains([]string{"", "on", "off", core.PowerPending}, power)
+	return f != nil && f.AwaitsSlowDevice() && !hasFailed
 }
 
 // awaitsPowerOff reports whether a holder's BMC responds, and keepone only gives the node time before it powers it off.
