@@ -52,6 +52,7 @@ type node struct {
 	keptAliveAt      time.Duration // last
 	watchdogResets   int
 	leaving          bool // it shuts down
+	willReboot       bool // keepone has ordered that shutdown as a reboot
 	shutDown         bool // keepone has shut it down, and it has not booted since
 	isFencedOff      bool // it was on when keepone had its power cut
 	shutDownAt       time.Duration
@@ -122,7 +123,7 @@ func (n *node) forget() {
 	n.savedLeases, n.guardConf, n.watchdogArmed, n.belied = nil, core.Timing{}, false, false
 	n.guardMembers = core.State{}
 	n.agents.n, n.shells.n, n.view, n.asked = n, n, nil, nil
-	n.leaving, n.commands = false, map[string]*plan.Result{}
+	n.leaving, n.willReboot, n.commands = false, false, map[string]*plan.Result{}
 	n.kept, n.links = map[string][]byte{}, map[string]string{}
 	n.here, n.frozen, n.paused = make([]*holding, n.w.shape.Services), nil, false
 	for i := range n.here {

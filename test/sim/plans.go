@@ -211,7 +211,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 		w.checks.breaks("%s shuts down, and its OSD has no flag noout", n.name)
 	}
 	w.checkShutdown(n)
-	n.leaving = true
+	n.leaving, n.willReboot = true, reboot
 	witnesses, began := w.memberBoots(), w.now
 	n.shells.run(func(p *process) {
 		n.stopServices(p)

@@ -247,7 +247,8 @@ func (w *World) mustSeemOn(n *node) bool {
 // checkShutdown checks a node that keepone is about to shut down or reboot.
 func (w *World) checkShutdown(n *node) {
 	order := w.order()
-	isLast := !slices.ContainsFunc(w.nodes, func(m *node) bool { return m != n && !m.leaving && w.mustSeemOn(m) })
+	remains := func(m *node) bool { return m != n && (!m.leaving || m.willReboot) && w.mustSeemOn(m) }
+	isLast := !slices.ContainsFunc(w.nodes, remains)
 	if order != nil && order.By == "" && isLast && !w.plant.ups.cutsSoon && w.faults.onlyHarmless() {
 		w.checks.breaks("keepone shuts the last node %s down, and the UPS will not make a node boot", n.name)
 	}
