@@ -34,6 +34,9 @@ const (
 	// timeout again by then, the other monitor's short one would restart that election again and again.
 	stableFor = time.Second
 	pollEvery = 20 * time.Millisecond
+	// stablePollEvery replaces pollEvery once there is a quorum. The monitors commit a line of their audit log for each query,
+	// and need milliseconds of CPU time for each commit.
+	stablePollEvery = stableFor / 3
 	// shortCommit is how long monitors collect changes of their maps before they commit them, in seconds.
 	shortCommit = 0.02
 )
@@ -115,7 +118,11 @@ func (m Monitor) elect(ctx context.Context, off []netip.Addr, own float64) error
 	changed := time.Now()
 	var quorumSince time.Time // zero without a quorum
 	for {
-		if clock.Pause(ctx, pollEvery) != nil {
+		pause := pollEvery
+		if !quorumSince.IsZero() {
+			pause = stablePollEvery
+		}
+		if clock.Pause(ctx, pause) != nil {
 			if !quorumSince.IsZero() {
 				return nil
 			}
@@ -126,16 +133,18 @@ func (m Monitor) elect(ctx context.Context, off []netip.Addr, own float64) error
 			continue // the response says nothing
 		}
 		if err == nil && status.settledWithout(off) {
-			changed = time.Now()
 			if quorumSince.IsZero() {
-				quorumSince = changed
+				quorumSince = time.Now()
 			}
 			if time.Since(quorumSince) >= stableFor {
 				return nil
 			}
 			continue
 		}
-		quorumSince = time.Time{}
+		if !quorumSince.IsZero() { // another node has called an election
+			changed = time.Now()
+			quorumSince = time.Time{}
+		}
 		if timeout < own && time.Since(changed).Seconds() > electionRounds*timeout {
 			timeout = min(2*timeout, own)
 			changed = time.Now()
