@@ -22,7 +22,9 @@ func Check(ctx context.Context, device, fs string) error {
 	if fs != "ext4" {
 		return nil
 	}
+	release := cacheJournal(ctx, device)
 	_, err := program.Run(ctx, "e2fsck", "-p", device)
+	release()
 	if err == nil {
 		return nil
 	}
