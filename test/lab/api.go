@@ -84,7 +84,8 @@ func parseAnswer(r io.Reader) (string, error) {
 // answer.
 func AwaitAnswer(ctx context.Context, addr, session string, bound time.Duration) (time.Time, error) {
 	var last error
-	err := poll(ctx, bound, "the front-end at "+addr, func() bool {
+	const pause = 20 * time.Millisecond // each call takes a millisecond of CPU time from a front-end that is starting
+	err := pollEvery(ctx, pause, bound, "the front-end at "+addr, func() bool {
 		_, last = AskVersion(ctx, addr, session)
 		return last == nil
 	})

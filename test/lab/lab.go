@@ -245,9 +245,14 @@ func (b *boundedBuffer) tail(n int) string {
 // poll calls ready every few milliseconds until it returns true. Its error names what it waited
 // for.
 func poll(ctx context.Context, bound time.Duration, what string, ready func() bool) error {
+	return pollEvery(ctx, 5*time.Millisecond, bound, what, ready)
+}
+
+// pollEvery is poll with another interval.
+func pollEvery(ctx context.Context, interval, bound time.Duration, what string, ready func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for !ready() {
 		select {
