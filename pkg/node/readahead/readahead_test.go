@@ -93,8 +93,11 @@ func TestCachedParts(t *testing.T) {
 	if err := errors.Join(first, second, f.Close(), unix.Stat(path, &status), unix.Stat(rootfs, &directory)); err != nil {
 		t.Fatal(err)
 	}
-	opened := []openedFile{{"/", directory.Ino}, {"/sparse", status.Ino}, {"/sparse", status.Ino + 1}, {"/deleted", 1}}
-	want := list{{Path: "/"}, {Path: "/sparse", Parts: []part{{0, 2 * page}, {far, page}}}}
+	if err := errors.Join(os.Mkdir(filepath.Join(rootfs, "var"), 0o700), os.Link(path, filepath.Join(rootfs, "var/table"))); err != nil {
+		t.Fatal(err)
+	}
+	opened := []openedFile{{"/", directory.Ino}, {"/sparse", status.Ino}, {"/sparse", status.Ino + 1}, {"/deleted", 1}, {"/var/table", status.Ino}}
+	want := list{{Path: "/"}, {Path: "/sparse", Parts: []part{{0, 2 * page}, {far, page}}}, {Path: "/var/table", Parts: []part{{0, 2 * page}}}}
 	if got := cachedParts(t.Context(), openRoot(t, rootfs), opened); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -19,8 +19,11 @@ const (
 	collectEvery = 25 * time.Millisecond
 	// eventsAtOnce limits the open descriptors, because each event has one.
 	eventsAtOnce = 256
-	// maxFileSize is how much of one file is recorded. The rest of a large database is not what a start waits for.
+	// maxFileSize is how much of one file is recorded.
 	maxFileSize = 64 << 20
+	// maxDataSize replaces it below /var. It covers the pages that InnoDB reads in each recovery. The rest of a large database
+	// is not what a start waits for.
+	maxDataSize = 8 << 20
 )
 
 // unread contains the directories whose files a start writes, but does not read.
@@ -134,11 +137,19 @@ func cachedParts(ctx context.Context, root int, opened []openedFile) list {
 			continue
 		}
 		if status.Ino == one.inode {
-			files = append(files, file{Path: one.path, Parts: residentParts(fd, min(status.Size, maxFileSize))})
+			files = append(files, file{Path: one.path, Parts: residentParts(fd, min(status.Size, recordedSize(one.path)))})
 		}
 		_ = unix.Close(fd)
 	}
 	return files
+}
+
+// recordedSize returns how much of a file is recorded.
+func recordedSize(path string) int64 {
+	if strings.HasPrefix(path, "/var/") {
+		return maxDataSize
+	}
+	return maxFileSize
 }
 
 // residentParts returns the ranges in the first size bytes of a file that are in the page cache.
