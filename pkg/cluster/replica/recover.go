@@ -20,9 +20,8 @@ import (
 var ErrNoLog = errors.New("this node has no log of a cluster")
 
 var (
-	errRunning           = errors.New("keeponed uses this log; stop it first")
-	errOtherInstallation = errors.New("the cluster's log lists another installation of this node; recover a remaining member instead")
-	errRemoved           = errors.New("this node was removed from the cluster; recover a remaining member instead")
+	errRunning = errors.New("keeponed uses this log; stop it first")
+	errRemoved = errors.New("this node was removed from the cluster; recover a remaining member instead")
 )
 
 // WhileStopped calls f while no replica runs on the log in dataDir, and prevents that one starts.
@@ -112,7 +111,7 @@ func recoverAlone(opts Options, logs raft.LogStore, stable raft.StableStore, sna
 	alone := raft.Configuration{Servers: []raft.Server{
 		{ID: id, Address: raft.ServerAddress(opts.Self), Suffrage: raft.Voter},
 	}}
-	f := &strictFSM{fsm: newFSM(opts), self: opts.Self, incarnation: opts.Incarnation}
+	f := &strictFSM{fsm: newFSM(opts), self: opts.Self}
 	f.fail = func(err error) { f.broken = err }
 	_, trans := raft.NewInmemTransport("") // only used to encode addresses
 	defer trans.Close()
@@ -125,9 +124,8 @@ func recoverAlone(opts Options, logs raft.LogStore, stable raft.StableStore, sna
 // strictFSM refuses the snapshot of a State with which this node can't continue. RecoverCluster then changes nothing.
 type strictFSM struct {
 	*fsm
-	self        core.NodeName
-	incarnation string
-	broken      error
+	self   core.NodeName
+	broken error
 }
 
 func (f *strictFSM) Snapshot() (raft.FSMSnapshot, error) {
@@ -138,16 +136,8 @@ func (f *strictFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if state.Cluster == "" {
 		return nil, ErrNoLog // the node has joined, and never received the cluster's log
 	}
-	if len(state.Nodes) == 0 {
-		return f.fsm.Snapshot()
-	}
-	// The members would reject the only voter in both cases.
-	member, isMember := state.Nodes[f.self]
-	if !isMember {
-		return nil, errRemoved
-	}
-	if member.Incarnation != f.incarnation {
-		return nil, errOtherInstallation
+	if _, isMember := state.Nodes[f.self]; !isMember && len(state.Nodes) > 0 {
+		return nil, errRemoved // the members would reject the only voter
 	}
 	return f.fsm.Snapshot()
 }

@@ -116,17 +116,6 @@ func TestRecoverRefuses(t *testing.T) {
 			}
 		})
 	})
-	t.Run("another installation is the member", func(t *testing.T) {
-		run(t, 3, func(t *testing.T, c *cluster) {
-			if _, err := c.leader().Propose(t.Context(), core.Join{Node: "a", Incarnation: "other", Level: core.Level}); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Second)
-			if _, err := Recover(recoverOptions(c.kill("a"))); err == nil || !strings.Contains(err.Error(), "another installation") {
-				t.Errorf("got %v", err)
-			}
-		})
-	})
 	t.Run("while it runs", func(t *testing.T) {
 		run(t, 3, func(t *testing.T, c *cluster) {
 			if _, err := Recover(recoverOptions(c.leader())); err == nil || !strings.Contains(err.Error(), "stop it first") {
